@@ -15,6 +15,8 @@
 #define TOKEN_TABLE_ROWS_MAX 1000U
 /* A node or gateway that can reach a quorum uses no copy of the table that is older than this. */
 #define TOKEN_TABLE_FRESH_MS 1000U
+/* With this query, an unknown token gets 401 only once the newest table is in the node's store. */
+#define TOKEN_CONFIRM_QUERY "confirm"
 #define TOKEN_NAME_MAX 64U
 
 struct token_row {

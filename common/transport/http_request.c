@@ -83,6 +83,8 @@ int http_request(const char *addr, const struct credentials *credentials,
     struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/json");
     CURL *easy = curl_easy_init();
     const struct credential_set *set = credentials_get(credentials);
+    const char *authorization =
+        request->authorization != NULL ? request->authorization : set->authorization;
     char reason[CURL_ERROR_SIZE] = "";
     struct transfer transfer = {0};
     struct origin origin = {0};
@@ -93,7 +95,7 @@ int http_request(const char *addr, const struct credentials *credentials,
     /* Each request refreshes the cache for later ones, in case the node gets a new address. */
     if (headers == NULL || easy == NULL ||
         curl_loop_resolve(easy, &transfer, &origin, clock_now_us()) != CURLE_OK ||
-        (set->authorization != NULL && curl_slist_append(headers, set->authorization) == NULL) ||
+        (authorization != NULL && curl_slist_append(headers, authorization) == NULL) ||
         curl_set_url(easy, set, addr, request->target) != CURLE_OK ||
         prepare(easy, request, headers, body) != CURLE_OK)
         status = err_set(err, -ENOMEM, "out of memory");

@@ -10,6 +10,7 @@ struct http_request {
     struct span json;   /* the body; may be empty */
     uint32_t timeout_ms;
     int *tls_error; /* if not NULL, set to why TLS failed, as for transport_strerror(); or to 0 */
+    const char *authorization; /* a header line in place of that of the credentials, or NULL */
 };
 
 /*

@@ -147,7 +147,7 @@ void ctl_close(struct ctl *ctl)
     config_free(ctl->cfg);
 }
 
-static int check_status(unsigned status, struct span body, struct err *err)
+int ctl_check_status(unsigned status, struct span body, struct err *err)
 {
     struct json_member detail = {.name = "detail"};
     int rc = status == 401 || status == 403 ? -EACCES : status_to_errno(status);
@@ -169,7 +169,7 @@ int ctl_request_node(const struct ctl *ctl, const char *addr, const struct http_
 
     buf_clear(body);
     status = http_request(addr, ctl->credentials, request, body, err);
-    return status < 0 ? status : check_status((unsigned)status, buf_span(body), err);
+    return status < 0 ? status : ctl_check_status((unsigned)status, buf_span(body), err);
 }
 
 /* Returns the first node not yet tried whose name is no longer being looked up. Blocks. */
@@ -200,7 +200,7 @@ int ctl_request(struct ctl *ctl, const struct http_request *request, struct buf 
         status = http_request(ctl->cfg->nodes[node].addr, ctl->credentials, request, body,
                               node == 0 ? &why : NULL);
         if (status >= 0)
-            return check_status((unsigned)status, buf_span(body), err);
+            return ctl_check_status((unsigned)status, buf_span(body), err);
     }
     return err_set(err, status, "no node responds; %s (%s): %s", ctl->cfg->nodes[0].id,
                    ctl->cfg->nodes[0].addr, why.msg);

@@ -40,5 +40,7 @@ int ctl_request(struct ctl *ctl, const struct http_request *request, struct buf 
 /* The same for one node. Any thread, after ctl_load_config(). */
 int ctl_request_node(const struct ctl *ctl, const char *addr, const struct http_request *request,
                      struct buf *body, struct err *err);
+/* Turns a response into the result of those two. */
+int ctl_check_status(unsigned status, struct span body, struct err *err);
 
 #endif

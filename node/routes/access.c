@@ -104,6 +104,13 @@ enum admission access_admit(struct service *s, struct exchange *x, enum token_st
     return state == TOKEN_UNKNOWN ? ADMISSION_UNKNOWN : ADMISSION_UNVERIFIABLE;
 }
 
+/* kvctl takes a 401 for proof that no token that it has revoked will work here again. */
+static bool cannot_confirm(struct service *s, const struct exchange *x)
+{
+    return text_is(exchange_query(x), TOKEN_CONFIRM_QUERY) &&
+           !(exchange_was_deferred(x) && keyring_is_saved(s->keyring));
+}
+
 static bool admit_token(struct service *s, struct exchange *x, enum access access,
                         struct grant *grant)
 {
@@ -114,7 +121,9 @@ static bool admit_token(struct service *s, struct exchange *x, enum access acces
     if (state == TOKEN_UNCONFIRMED && access == ACCESS_MONITOR)
         return true;
     admission = access_admit(s, x, state, exchange_was_deferred(x));
-    if (admission == ADMISSION_UNKNOWN)
+    if (admission == ADMISSION_UNKNOWN && cannot_confirm(s, x))
+        reply_problem(x, 503, "it has not stored the newest token table yet");
+    else if (admission == ADMISSION_UNKNOWN)
         reply_unauthorized(x, true);
     else if (admission == ADMISSION_UNVERIFIABLE)
         reply_problem(x, 503, "nothing was stored: the token table cannot be read; see /ready");

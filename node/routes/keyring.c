@@ -22,8 +22,8 @@ struct keyring {
     struct store *store;
     const struct config_auth *cfg;
     struct bg_task task;
-    struct bg_task saver;  /* requests wait for `task`, so that must never wait for the store */
-    uint64_t saved_serial; /* only the saver uses it */
+    struct bg_task saver; /* requests wait for `task`, so that must never wait for the store */
+    _Atomic uint64_t saved_serial; /* only the saver changes it */
 
     /* Only the task uses these. */
     struct read_result last; /* the source of `table`, if `has_last` */
@@ -323,6 +323,16 @@ enum token_state keyring_find(struct keyring *k, const uint8_t hash[TOKEN_HASH_L
     state = find_locked(k, hash, out, secret);
     pthread_mutex_unlock(&k->lock);
     return state;
+}
+
+bool keyring_is_saved(struct keyring *k)
+{
+    bool is_saved;
+
+    pthread_mutex_lock(&k->lock);
+    is_saved = k->store == NULL || k->saved_serial == k->serial;
+    pthread_mutex_unlock(&k->lock);
+    return is_saved;
 }
 
 bool keyring_await(struct keyring *k, struct exchange *x)

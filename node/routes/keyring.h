@@ -32,6 +32,8 @@ enum token_state {
 /* Sets *out in the first two states, and `secret` unless that is NULL. Never blocks. */
 enum token_state keyring_find(struct keyring *k, const uint8_t hash[TOKEN_HASH_LEN],
                               struct scope *out, char secret[SECRET_KEY_SIZE]);
+/* True if a restart could not bring back an older table than the last that was read. */
+bool keyring_is_saved(struct keyring *k);
 /* Defers x (see exchange_defer()) until after a refresh. False: it cannot wait. Never blocks. */
 bool keyring_await(struct keyring *k, struct exchange *x);
 

@@ -109,14 +109,15 @@ with Claims() as t, TokenCluster(base_port=BASE) as c:
     with t.claim("the first admin token is replaced, also at a node that was frozen meanwhile"):
         c.create("root", "--role", "admin")
         c.sigstop(3)
-        eq(kvctl(c, "token", "revoke", "admin", "--token-file", c.file("root")).stderr, b"")
+        done = kvctl(c, "token", "revoke", "admin", "--token-file", c.file("root"), code=5)
+        assert b"node-3 has not confirmed" in done.stderr and b"last admin" not in done.stderr, done.stderr
         c.sigcont(3)
         eq(c.call("admin", "GET", "/token", node=3).status, 401)
         eq((statuses("admin"), statuses("root")), ({401}, {200}))
 
     with t.claim("revoking the last admin token warns, and says how to get another"):
         done = kvctl(c, "--json", "token", "revoke", "root", "--token-file", c.file("root"))
-        eq(json.loads(done.stdout), {"name": "root", "role": "revoked"})
+        eq(json.loads(done.stdout) | {"note": ""}, {"name": "root", "role": "revoked", "unconfirmed": [], "note": ""})
         assert b"last admin token" in done.stderr and b"--role admin" in done.stderr, done.stderr
         c.create("root", "--role", "admin", "--token-file", c.file("node"))
 

@@ -14,7 +14,7 @@ class ShimCluster(Cluster):
 
     def __init__(self, trace=False, **kw):
         self.trace = trace
-        super().__init__(start=False, **kw)
+        super().__init__(**{**kw, "start": False})
 
     def trace_path(self, i):
         return self.dir / f"trace-{i}"

@@ -357,8 +357,13 @@ int http_request(const char *addr, const struct credentials *credentials,
     struct net_request sent = {addr, request->method, request->target,
                                authorization(credentials, headers, sizeof(headers)), request->json};
     struct net_response response;
-    int status = net_fetch(&sent, request->timeout_ms * VT_MS, &response);
+    int status;
 
+    if (request->authorization != NULL) {
+        (void)snprintf(headers, sizeof(headers), "%s\n", request->authorization);
+        sent.headers = headers;
+    }
+    status = net_fetch(&sent, request->timeout_ms * VT_MS, &response);
     if (request->tls_error != NULL)
         *request->tls_error = 0;
     buf_add_span(body, buf_span(&response.body));

@@ -1,0 +1,81 @@
+/*
+ * revocation.c - shows each node a token that nobody has. A node reads the table before it calls a
+ * token unknown, so its 401 is the confirmation. With TOKEN_CONFIRM_QUERY it also waits until that
+ * table would outlast a restart; 0.10.0 ignores the query, and stores the table just afterwards.
+ */
+#include "ctl/security/revocation.h"
+
+#include <poll.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "common/base/clock.h"
+#include "common/base/limits.h"
+#include "common/cluster/token_table.h"
+
+#define UNKNOWN_TOKEN "Authorization: Bearer unknown"
+#define RETRY_US 100000U
+
+struct question {
+    const struct ctl *ctl;
+    const char *addr;
+    uint64_t deadline_us;
+    struct confirmation *result;
+    pthread_t thread;
+    bool has_thread;
+};
+
+static void ask_once(const struct question *q, uint32_t timeout_ms)
+{
+    const struct http_request request = {"GET", "/token?" TOKEN_CONFIRM_QUERY,
+                                         .timeout_ms = timeout_ms, .authorization = UNKNOWN_TOKEN};
+    struct confirmation *c = q->result;
+    struct buf body = {0};
+    /* A later request may time out only because little time was left. */
+    int status =
+        http_request(q->addr, q->ctl->credentials, &request, &body, c->err == 0 ? &c->why : NULL);
+
+    if (status < 0)
+        c->err = status;
+    else if (status == 401 || status == 400) /* only a node without tokens objects to the query */
+        c->err = 0;
+    else if ((c->err = ctl_check_status((unsigned)status, buf_span(&body), &c->why)) == 0)
+        c->err = err_set(&c->why, -EPROTO, "the server at this address is not a kvnode");
+    buf_fini(&body);
+}
+
+static void *ask(void *arg)
+{
+    const struct question *q = arg;
+    uint64_t now_us;
+
+    ask_once(q, TIMEOUT_DEFAULT_MS);
+    while (q->result->err < 0 && (now_us = clock_awake_us() + RETRY_US) < q->deadline_us) {
+        (void)poll(NULL, 0, RETRY_US / 1000);
+        ask_once(q, (uint32_t)((q->deadline_us - now_us) / 1000 + 1));
+    }
+    return NULL;
+}
+
+struct confirmation *revocation_confirm(const struct ctl *ctl, const struct layout *l)
+{
+    uint64_t deadline_us = clock_awake_us() + TIMEOUT_DEFAULT_MS * UINT64_C(1000);
+    struct question *questions = calloc(l->n_nodes, sizeof(*questions));
+    struct confirmation *results = questions != NULL ? calloc(l->n_nodes, sizeof(*results)) : NULL;
+
+    for (unsigned i = 0; results != NULL && i < l->n_nodes; i++) {
+        struct question *q = &questions[i];
+
+        if (!layout_is_member(l, i))
+            continue;
+        *q = (struct question){ctl, ctl_address(ctl, l, i), deadline_us, .result = &results[i]};
+        q->has_thread = pthread_create(&q->thread, NULL, ask, q) == 0;
+        if (!q->has_thread)
+            ask(q);
+    }
+    for (unsigned i = 0; results != NULL && i < l->n_nodes; i++)
+        if (questions[i].has_thread)
+            pthread_join(questions[i].thread, NULL);
+    free(questions);
+    return results;
+}
