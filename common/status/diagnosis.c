@@ -15,6 +15,7 @@
 #include "common/ring/balance.h"
 #include "common/status/hosts.h"
 #include "common/status/spare.h"
+#include "common/transport/transport.h"
 
 #define MINUTE_S 60
 #define HOUR_S 3600
@@ -31,7 +32,8 @@ struct advice {
 static const struct advice by_state[] = {
     [STATE_DOWN] = {"down",
                     "Start the node. If it is running, check its log, certificate and network."},
-    [STATE_DENIED] = {"denied", "Pass a valid token with --token-file."},
+    [STATE_DENIED] = {"denied", "Pass a valid token with --token-file. Without tokens, run kvctl "
+                                "as the node's user."},
     [STATE_MISCONFIGURED] = {"misconfigured",
                              "Use the same cluster.json everywhere, and check the node's --id."},
     [STATE_UNHEALTHY] = {"unhealthy", "Check its disk or Redis and its log, then restart it."},
@@ -85,6 +87,9 @@ static const struct advice clocks_behind = {
     "you correct it. If it is right, delete the snapshots that are dated in the future."};
 static const struct advice exposed = {"exposed",
                                       "Turn on TLS and tokens: see docs/operations/security.md."};
+static const struct advice refused_users = {
+    "refused_users", TRANSPORT_PRIVATE_REMEDIES ". Then, or to keep them out, restart this node "
+                     "before any other: see docs/operations/security.md."};
 static const struct advice shared_host = {"shared_host", SHARED_HOST_ADVICE};
 static const struct advice missed_weight = {"missed_weight", BALANCE_ADVICE};
 static const struct advice mixed_versions = {"mixed_versions",
@@ -262,6 +267,9 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
             r->clock_skew_s > 0 ? "ahead of" : "behind");
     if (r->exposed)
         add(problems, exposed, id, "it listens beyond loopback without authentication");
+    if (r->refused_uids.msg[0] != '\0')
+        add(problems, refused_users, id, "it has no tokens, and has refused uid %s",
+            r->refused_uids.msg);
 }
 
 static void check_tasks(struct buf *problems, const char *id, const struct node_report *r)
@@ -375,7 +383,7 @@ static void describe_stopping(struct diagnosis *d, const struct layout *l,
                               const struct node_report *reports)
 {
     struct buf *out = &d->stopping, ids = {0};
-    unsigned pair[2];
+    unsigned pair[2], refusing;
 
     for (unsigned i = 0; !d->may_stop_any && i < l->n_nodes; i++) {
         if (reports[i].state == STATE_UP && reports[i].disk_full) {
@@ -390,6 +398,9 @@ static void describe_stopping(struct diagnosis *d, const struct layout *l,
     }
     if (d->may_stop_any)
         buf_add_str(out, "Any one node may be stopped.");
+    else if (spare_find_refusing(l, reports, &refusing))
+        buf_addf(out, "Do not stop another node: %s refuses users, who could lose their quorum.",
+                 l->nodes[refusing].id);
     else if (list_nodes(&ids, d, l, reports, true) > 0)
         buf_addf(out, "Only one of these may be stopped: %.*s.", (int)ids.len, ids.data);
     else if (list_nodes(&ids, d, l, reports, false) > 0)

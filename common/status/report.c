@@ -13,6 +13,7 @@
 #include "common/proto/release.h"
 #include "common/transport/transport.h"
 
+#define UIDS_SHOWN 8U
 #define TASKS_MAX 256u
 
 static const char *text(const json_t *object, const char *name)
@@ -89,6 +90,17 @@ bool report_next_quota(struct cursor *c, struct full_quota *out)
     return true;
 }
 
+static void read_refused(const json_t *uids, struct err *out)
+{
+    size_t n = json_array_size(uids);
+
+    for (size_t i = 0; i < n && i < UIDS_SHOWN; i++)
+        err_set(out, 0, "%s%s%lld", out->msg, i > 0 ? ", " : "",
+                (long long)json_integer_value(json_array_get(uids, i)));
+    if (n > UIDS_SHOWN)
+        err_set(out, 0, "%s and %zu more", out->msg, n - UIDS_SHOWN);
+}
+
 static void read_scrub(const json_t *scrub, struct node_report *r)
 {
     if (json_object_get(scrub, "age_s") == NULL)
@@ -126,6 +138,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     err_set(&r->obstacle, 0, "%s", text(repair, "move_waits_for"));
     r->clock_skew_s = json_number_value(json_object_get(status, "clock_skew_s"));
     r->exposed = flag(status, "exposed");
+    read_refused(json_object_get(status, "refused_uids"), &r->refused_uids);
     read_tasks(json_object_get(status, "tasks"), r);
     r->backups = json_dumps(json_object_get(status, "backups"), JSON_COMPACT);
 }

@@ -207,14 +207,26 @@ static bool leaves_quorum(const struct layout *l, const struct node_report *repo
     return any_left;
 }
 
+bool spare_find_refusing(const struct layout *l, const struct node_report *reports, unsigned *node)
+{
+    for (unsigned i = 0; i < l->n_nodes; i++) {
+        if (report_has_details(&reports[i]) && reports[i].refused_uids.msg[0] != '\0') {
+            *node = i;
+            return true;
+        }
+    }
+    return false;
+}
+
 int spare_find(const struct layout *l, const struct node_report *reports, bool *may_stop)
 {
     bool *voting = calloc(l->n_nodes, sizeof(bool));
+    bool is_halted = spare_find_refusing(l, reports, &(unsigned){0});
 
     if (voting == NULL)
         return -ENOMEM;
     for (unsigned i = 0; i < l->n_nodes; i++)
-        may_stop[i] = leaves_quorum(l, reports, i, voting);
+        may_stop[i] = !is_halted && leaves_quorum(l, reports, i, voting);
     free(voting);
     check_copies(&(struct trial){reports, l->ring, true}, may_stop);
     check_copies(&(struct trial){reports, l->next, false}, may_stop);

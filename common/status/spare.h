@@ -9,6 +9,8 @@
 
 /* Fills may_stop, by node number. 0 or -ENOMEM. */
 int spare_find(const struct layout *l, const struct node_report *reports, bool *may_stop);
+/* Finds a node that has refused a user, for whom it is as good as down. False: there is none. */
+bool spare_find_refusing(const struct layout *l, const struct node_report *reports, unsigned *node);
 /* Finds two nodes that are up, but not known to hold the same. False: there are none. */
 bool spare_find_unequal(const struct layout *l, const struct node_report *reports,
                         unsigned pair[2]);

@@ -12,7 +12,7 @@ import subprocess
 
 import pytest
 
-from kvctl import KVCTL
+from kvctl import KVCTL, kvctl
 from kvtest import KVFS, KVNODE, Gateway, connect, raw, read_all, request, soon, unavailable
 from clusters.named import NamedCluster
 from clusters.s3 import OpenS3, fails
@@ -179,6 +179,27 @@ def test_each_refused_user_is_logged_once(cluster):
     assert [line.split("uid=")[1].split()[0] for line in lines] == [str(ALICE), str(BOB)]
     assert all(map(names_remedies, lines))
     assert (refused_uids(cluster), refused_uids(cluster, 2)) == ([ALICE, BOB], [])
+
+
+@pytest.mark.root
+def test_a_refused_user_halts_a_rolling_restart(cluster):
+    def status(code):
+        return json.loads(kvctl(cluster, "--json", "status", code=code).stdout)
+
+    soon(lambda: status(0)["may_stop_any"], True)
+    for uid in ALICE, BOB:
+        assert is_refused(send(uid, cluster.port(2), "GET", "/kv/box/key"))
+    halted = status(5)
+    problem, = halted["problems"]
+    assert (problem["kind"], problem["node"]) == ("refused_users", "node-2")
+    assert f"uid {ALICE}, {BOB}" in problem["cause"] and names_remedies(problem["next_step"])
+    assert not halted["may_stop_any"] and not any(node["may_stop"] for node in halted["nodes"])
+    assert b"Do not stop another node: node-2 refuses users" in kvctl(cluster, "status", code=5).stdout
+
+    cluster.stop(2)
+    cluster.start(2, extra=["--open"])
+    assert send(ALICE, cluster.port(2), "GET", "/kv/box/key").body == b"secret"
+    soon(lambda: status(0)["may_stop_any"], True)
 
 
 @pytest.mark.root
