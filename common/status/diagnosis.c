@@ -87,9 +87,9 @@ static const struct advice clocks_behind = {
     "you correct it. If it is right, delete the snapshots that are dated in the future."};
 static const struct advice exposed = {"exposed",
                                       "Turn on TLS and tokens: see docs/operations/security.md."};
-static const struct advice refused_users = {
-    "refused_users", TRANSPORT_PRIVATE_REMEDIES ". Then, or to keep them out, restart this node "
-                     "before any other: see docs/operations/security.md."};
+static const struct advice refused_users = {"refused_users", TRANSPORT_PRIVATE_REMEDIES
+                                            ". Then, or to keep them out, restart this node "
+                                            "before any other: see docs/operations/security.md."};
 static const struct advice shared_host = {"shared_host", SHARED_HOST_ADVICE};
 static const struct advice missed_weight = {"missed_weight", BALANCE_ADVICE};
 static const struct advice mixed_versions = {"mixed_versions",

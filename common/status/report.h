@@ -75,9 +75,9 @@ struct node_report {
     double clock_skew_s;        /* ahead of the majority of the nodes */
     bool exposed;
     struct err refused_uids; /* a list for people; empty: it has refused no user */
-    bool displaced;   /* misconfigured, unless the reader accepts that */
-    bool waiting;     /* started with --join, and not added yet */
-    uint64_t cluster; /* 0: it knows of none */
+    bool displaced;          /* misconfigured, unless the reader accepts that */
+    bool waiting;            /* started with --join, and not added yet */
+    uint64_t cluster;        /* 0: it knows of none */
     uint64_t epoch, installed_epoch;
     bool phase_done; /* in the survey's epoch, as is the progress */
     struct phase_progress progress;

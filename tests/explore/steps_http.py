@@ -12,10 +12,9 @@ from findings import Finding, Invariant, StepOver, require
 from kvtest import wait_until
 from oracle import EXPIRES, s3_etag_of
 from rig import TEAM
-from tree import parents, peek
 from clusters.s3 import md5_etag
 from steps import DATA, DIR, FILE, OBJECT, Choice, Key, Pick, step
-from tree import NOTE, parents
+from tree import NOTE, parents, peek
 from features.watching import LIMIT_S, Watch
 
 TOKEN = Choice("admin", "admin", "team")
