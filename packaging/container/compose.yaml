@@ -7,7 +7,7 @@ x-environment: &environment
   # domains, that cannot lead to another machine, which would be sent a token.
   KVFS_DOMAIN: kvfs.invalid
   KVFS_BUCKETS: ${KVFS_BUCKETS:-}
-  # Those that you leave unset are generated, and printed once.
+  # Those that you leave unset are generated; `kvfs-container credentials` shows them.
   KVFS_ADMIN_TOKEN: ${KVFS_ADMIN_TOKEN:-}
   KVFS_S3_ACCESS_KEY: ${KVFS_S3_ACCESS_KEY:-}
   KVFS_S3_SECRET_KEY: ${KVFS_S3_SECRET_KEY:-}

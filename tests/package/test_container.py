@@ -12,6 +12,7 @@ pytestmark = [pytest.mark.root, pytest.mark.soak]
 
 AWS = "aws --endpoint-url http://127.0.0.1:9081 --region us-east-1"
 AWAIT_NODE = "until docker exec kvfs kvfs-container health; do sleep 1; done"
+CREDENTIALS = "docker exec kvfs kvfs-container credentials 2>/dev/null"
 
 
 def steps(heading):
@@ -38,17 +39,19 @@ def host(engine):
     engine.reset()
 
 
-def test_one_node_prints_its_credentials_once_and_keeps_its_data(host):
+def test_one_node_logs_no_credentials_and_keeps_its_data(host):
     start, use = steps("One node")
     output = host.sh(start + use)
     assert "\nhello\n" in output and "No problems found." in output
     assert set(host.sh("docker top kvfs huser").split()[1:]) == {"10001"}
     assert host.sh("curl -s -w '%{http_code} ' -o /dev/null http://127.0.0.1:8081/kv/notes/today "
                    "-o /dev/null http://127.0.0.1:9081/notes/today") == "401 403"
-    credentials = host.sh("docker logs kvfs | grep ^export")
+    credentials = host.sh(CREDENTIALS)
+    secrets, log = [line.split("=")[-1] for line in credentials.splitlines()], host.sh("docker logs kvfs 2>&1")
+    assert [secret in log for secret in secrets] == [False, False] and "kvfs-container credentials" in log
     assert host.sh("docker stop kvfs >&2; docker wait kvfs") == "0"
     host.sh(f"docker rm kvfs\n{start}{AWAIT_NODE}; podman healthcheck run kvfs")
-    assert "export" not in host.sh("docker logs kvfs 2>&1")
+    assert host.sh(CREDENTIALS) == credentials
     assert host.sh(f"{credentials}\n{AWS} s3 cp s3://notes/today -") == "hello"
 
 
@@ -66,9 +69,9 @@ def test_credentials_come_from_the_environment_or_a_file(host):
 
 
 def start_node(host, arguments):
-    """Replaces the single node, and returns the credentials that it prints."""
+    """Replaces the single node, and returns its credentials."""
     host.sh(f"docker rm --force --ignore kvfs; docker run -d --name kvfs -p 127.0.0.1:9081:9081 {arguments}")
-    return host.sh(f"{AWAIT_NODE} >&2; docker logs kvfs | sed -n /^export/p")
+    return host.sh(f"{AWAIT_NODE} >&2; {CREDENTIALS}")
 
 
 def buckets(host, credentials):
