@@ -1,4 +1,5 @@
 """Nodes and mounts of the previous release work beside new ones, through a rolling upgrade under load and back."""
+import json
 import pathlib
 import shutil
 from unittest import mock
@@ -10,6 +11,7 @@ import kvtest
 import mixed
 from cases import with_previous_release
 from failures import restarts
+from kvctl import kvctl
 from kvtest import Threads, need_fuse, soon
 from load import roll_with_open_files
 
@@ -47,6 +49,19 @@ def test_rolling_upgrade_and_the_way_back(make_cluster, release):
     data.finish_upgrade(c, old, expected)
     assert old.status()["restart"]["n_crashes"] == 0
     assert [old.stop(), new.stop(), *c.stop()] == [0] * 5
+
+
+@with_previous_release
+def test_problems_are_found_beside_the_previous_release(make_cluster, release):
+    def found(report):
+        return [(p["node"], p["kind"]) for p in report["problems"] if p["kind"] != "mixed_versions"]
+
+    c = make_cluster(mixed.Mixed, old_build=release.build())
+    c.kill9(3)
+    assert found(json.loads(kvctl(c, "--json", "status", code=5).stdout)) == [("node-3", "down")]
+    c.upgrade_node(1)
+    soon(lambda: found(c.http("GET", "/problems").json()), [("node-3", "down")])
+    assert c.http("GET", "/problems").json()["stopping"][-1].startswith("Do not stop node-1 or node-2")
 
 
 @with_previous_release

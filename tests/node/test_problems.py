@@ -1,6 +1,8 @@
 """The list of problems: GET /problems, and the warnings that the page makes of it in Chromium."""
+import contextlib
 import json
 import os
+import pathlib
 import re
 import subprocess
 
@@ -14,7 +16,7 @@ from features.backup_table import HOUR_S, job, store
 from features.quotas import set_quota
 from host.browser import ENTER, LIMIT_S, chromium
 from kvctl import KVCTL, kvctl
-from kvtest import Cluster, Gateway, meanwhile, soon, together
+from kvtest import Cluster, Gateway, connect, meanwhile, soon, together
 from ports import free_ports
 
 MIB = 1 << 20
@@ -63,6 +65,10 @@ def summary(report):
     return report["available"], report["may_stop_any"], problems
 
 
+def thread_names(pid):
+    return [path.read_text() for path in pathlib.Path(f"/proc/{pid}/task").glob("*/comm")]
+
+
 def kinds(report):
     return [problem["kind"] for problem in report["problems"]]
 
@@ -93,6 +99,15 @@ def test_writes_and_many_callers_raise_no_alarm(cluster):
         together(*[ask] * 20)
         soon(lambda: cluster.http("GET", "/problems").json()["may_stop_any"], True)
     assert [answer["problems"] for answer in answers] == [[]] * 20
+
+
+def test_a_node_stops_cleanly_during_a_survey(cluster):
+    cluster.sigstop(3)
+    with contextlib.closing(connect(cluster.port(1))) as waiting:
+        waiting.request("GET", "/problems")
+        soon(lambda: "kv-survey\n" in thread_names(cluster.pid(1)), True)
+        assert cluster.stop(1) == [0]
+        assert waiting.getresponse().status == 200
 
 
 def test_a_token_learns_no_name_outside_its_directory(make_cluster):
