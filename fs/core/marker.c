@@ -101,6 +101,8 @@ static int take_edit(void *ctx, const struct record *cur, struct value cur_value
 
     if (err == 0)
         err = marker_check(next->key, cur, t->number);
+    if (err == 0 && cur->size > 0)
+        err = -ENOTEMPTY;
     record_copy_fini(t->taken);
     return err < 0 ? err : record_copy(cur, t->taken);
 }

@@ -23,7 +23,7 @@ int marker_check(struct span key, const struct record *marker, uint64_t number);
 
 /*
  * Deletes the marker of a directory. *taken, which is {0} before, gets it. -ENOENT; -ESTALE as
- * above.
+ * above; -ENOTEMPTY: it has a value.
  */
 int marker_take(struct fs *fs, struct caller *who, struct span key, uint64_t number,
                 struct record_copy *taken);

@@ -53,7 +53,7 @@ static void begin_work(void *arg)
 
 static void put(struct world *w, const char *key)
 {
-    testbed_put(w->bed, key, "v");
+    testbed_put(w->bed, key, strcmp(key, "d/sub/") == 0 ? "" : "v"); /* rmdir needs it empty */
 }
 
 static uint64_t look(struct world *w, uint64_t parent, const char *name)
