@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/log.h"
+#include "common/ring/layout_draft.h"
 #include "node/http/listener.h"
 #include "node/store/placement.h"
 #include "node/store/set_aside.h"
@@ -49,6 +50,21 @@ const char *enrollment_given_address(const struct options *opts, const struct co
     return NULL;
 }
 
+/* A cluster that has data keeps its zones, since others would place its keys elsewhere. */
+static int check_new_cluster(const struct enrollment *e, const struct backing *backing,
+                             struct err *err)
+{
+    struct err why;
+    bool empty = false;
+
+    if (layout_check_zones(ring_spec(e->cfg->ring), NULL, &why) == 0 ||
+        store_is_empty(backing->store, &empty) < 0 || !empty)
+        return 0;
+    return err_set(err, -EINVAL,
+                   "%s: %s. If the cluster exists, use the output of 'kvctl config' instead",
+                   e->opts->config, why.msg);
+}
+
 /* For a store without a layout. */
 static int enroll_by_file(struct enrollment *e, const struct backing *backing, struct err *err)
 {
@@ -63,6 +79,8 @@ static int enroll_by_file(struct enrollment *e, const struct backing *backing, s
         return -ENOENT;
     if (empty)
         return 0;
+    if (!cluster_exists && (ret = check_new_cluster(e, backing, err)) < 0)
+        return ret;
     if (number < 0)
         return err_set(err, -EINVAL, "--join: the store has keys; a new node needs an empty one");
     /* With no peer to recover from, a new store would vote that the cluster has no keys. */

@@ -11,7 +11,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[1]
 CLIENT = ["client/" + layer for layer in ["round", "blocks", "register", "rename", "link", "listing",
                                           "names", "usage", "keys", "move", "journal", "cut", "capture"]]
 LAYERS = {
-    "common": ["base", "host", "tls", "cli", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
+    "common": ["base", "text", "host", "tls", "cli", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
                "ring", "io", "transport",
                *CLIENT, "client", "lock", "keycache", "cluster", "status"],
     "node": ["store", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica", "salvage",

@@ -1,4 +1,4 @@
-/* token.h - bearer tokens and S3 credentials: their text, their hashes and their files. */
+/* token.h - bearer tokens and S3 credentials: their text and their hashes. */
 #ifndef KVFS_COMMON_BASE_TOKEN_H
 #define KVFS_COMMON_BASE_TOKEN_H
 
@@ -17,15 +17,5 @@ int token_generate_s3(char access_key[ACCESS_KEY_SIZE], char secret[SECRET_KEY_S
 /* An access key is public, so no bearer token has this hash: it covers the NUL. */
 int token_hash_access_key(const char *access_key, uint8_t out[TOKEN_HASH_LEN]);
 int token_hash(struct span token, uint8_t out[TOKEN_HASH_LEN]);
-
-/*
- * Appends the text of a file of one or more tokens, one per line, each safe to send in a header.
- * Blocks on the disk. 0 or -errno; err names the file and never quotes it.
- */
-int token_file_read(const char *path, struct buf *out, struct err *err);
-/* True if token_file_read() would accept this text. */
-bool token_file_is_valid(struct span text);
-/* Takes the next non-empty line from *text, without its line end. Empty: there is none. */
-struct span token_next_line(struct span *text);
 
 #endif

@@ -8,7 +8,6 @@
 #include "common/ring/config.h"
 
 #include <assert.h>
-#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <jansson.h>
@@ -21,6 +20,7 @@
 #include "common/base/nearest.h"
 #include "common/base/text.h"
 #include "common/ring/layout_draft.h"
+#include "common/text/saved.h"
 
 #define FILE_LEN_MAX (16u << 20) /* some 200,000 nodes */
 #define FIELD_LEN_MAX 64u        /* "nodes[123].addr" */
@@ -238,6 +238,9 @@ static int get_placement(json_t *node, struct config_node *out, struct err *err)
     int e = get_text(node, "zone", &zone, err);
 
     out->weight = RING_WEIGHT_ONE;
+    if (weight != NULL && !json_is_number(weight))
+        return err_set(err, -EINVAL, "weight: needs a number, found %s: %s",
+                       type_name(json_typeof(weight)), show(weight, shown));
     if (weight != NULL && ring_weight(json_number_value(weight), &out->weight) < 0)
         return err_set(err, -EINVAL, "weight: %s is not " RING_WEIGHT_RANGE, show(weight, shown));
     if (zone == NULL)
@@ -389,7 +392,7 @@ static int get_sha256(json_t *object, const char *field, uint8_t out[32], struct
     if (hex == NULL)
         return e;
     /* The value is not shown: it may be a token, pasted in place of its hash. */
-    if (!text_unhex(span_str(hex), out, 32))
+    if (!text_unhex(saved_trim(span_str(hex)), out, 32))
         return err_set(err, -EINVAL, "%s: needs 64 hexadecimal digits", field);
     return 0;
 }
@@ -507,51 +510,15 @@ static int get_top(json_t *top, struct config *c, struct err *err)
     return make_layout(c, err);
 }
 
-/* True if the token that ends at byte `end` is a closing bracket that follows a comma. */
-static bool is_trailing_comma(struct span text, size_t end)
-{
-    if (end == 0 || end > text.len || (text.data[end - 1] != '}' && text.data[end - 1] != ']'))
-        return false;
-    end--;
-    while (end > 0 && isspace(text.data[end - 1]))
-        end--;
-    return end > 0 && text.data[end - 1] == ',';
-}
-
-/* Names the usual mistakes, for which jansson reports only an unexpected token. */
-static const char *syntax_error(struct span text, const json_error_t *where)
-{
-    if (span_has_prefix(text, span_str("\xff\xfe")) || span_has_prefix(text, span_str("\xfe\xff")))
-        return "the file is UTF-16: save it as UTF-8";
-    if (json_error_code(where) == json_error_null_character)
-        return "a NUL (\\u0000) in a string";
-    if (strstr(where->text, "near '/'") != NULL || strstr(where->text, "near '#'") != NULL)
-        return "JSON does not allow comments";
-    if (is_trailing_comma(text, (size_t)where->position))
-        return "JSON does not allow a trailing comma before this bracket";
-    return where->text;
-}
-
 static int parse(struct span text, struct config *c, struct err *err)
 {
-    const struct span bom = span_str("\xef\xbb\xbf");
-    json_error_t where;
     json_t *top;
-    int e;
+    int e = buf_set(&c->text, saved_without_bom(text));
 
-    if (span_has_prefix(text, bom))
-        text = span_of(text.data + bom.len, text.len - bom.len);
-    buf_add_span(&c->text, text);
-    if (c->text.err != 0)
-        return c->text.err;
-    top = json_loadb(text.len > 0 ? (const char *)text.data : "", text.len,
-                     JSON_REJECT_DUPLICATES | JSON_DECODE_ANY, &where);
-    if (top == NULL) {
-        if (json_error_code(&where) == json_error_out_of_memory)
-            return -ENOMEM;
-        return err_set(err, -EINVAL, "line %d, column %d: %s", where.line, where.column,
-                       syntax_error(text, &where));
-    }
+    if (e == 0)
+        e = saved_json(text, &top, err);
+    if (e < 0)
+        return e;
     e = check_type("the whole file", top, JSON_OBJECT, err);
     if (e == 0)
         e = get_top(top, c, err);

@@ -4,10 +4,12 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "common/base/json.h"
 #include "common/base/limits.h"
 #include "common/ring/address.h"
+#include "common/text/saved.h"
 
 #define POINTS_MAX (1U << 20)
 #define REPLICA_SLOTS_MAX (1U << 24)
@@ -52,6 +54,39 @@ static int check_ring(const struct ring_spec *spec, struct err *why)
         n++;
     }
     return n > 0 ? 0 : err_set(why, -EINVAL, "a ring needs at least one node");
+}
+
+static bool look_alike(const char *zone, const char *other)
+{
+    struct span a = saved_trim(span_str(zone)), b = saved_trim(span_str(other));
+
+    return strcmp(zone, other) != 0 && a.len == b.len &&
+           strncasecmp((const char *)a.data, (const char *)b.data, a.len) == 0;
+}
+
+static const char *zone_of(const struct ring_spec *spec, unsigned node)
+{
+    bool has_node = spec != NULL && node < spec->n_nodes && spec->nodes[node].id != NULL;
+
+    return has_node ? spec->nodes[node].zone : NULL;
+}
+
+int layout_check_zones(const struct ring_spec *spec, const struct ring_spec *before,
+                       struct err *why)
+{
+    for (unsigned i = 0; i < spec->n_nodes; i++) {
+        const char *zone = zone_of(spec, i), *was = zone_of(before, i);
+
+        if (zone == NULL || (was != NULL && strcmp(zone, was) == 0))
+            continue;
+        for (unsigned k = 0; k < spec->n_nodes; k++)
+            if (zone_of(spec, k) != NULL && look_alike(zone, zone_of(spec, k)))
+                return err_set(why, -EINVAL,
+                               "the zones \"%s\" of %s and \"%s\" of %s differ only by case or "
+                               "spaces; spell them alike, or give them distinct names",
+                               zone, spec->nodes[i].id, zone_of(spec, k), spec->nodes[k].id);
+    }
+    return 0;
 }
 
 int layout_check_size(const struct ring_spec *spec, struct err *why)

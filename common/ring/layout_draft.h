@@ -18,5 +18,11 @@ int layout_decode_like(struct span bytes, const struct layout *like, struct layo
                        struct err *why);
 /* Refuses rings that would take too long to build on a running process. 0 or -EINVAL. */
 int layout_check_size(const struct ring_spec *spec, struct err *why);
+/*
+ * Refuses zones that differ only by case or by whitespace around them, since they would count as
+ * two. Those that `before` has already may stay; it may be NULL. 0 or -EINVAL.
+ */
+int layout_check_zones(const struct ring_spec *spec, const struct ring_spec *before,
+                       struct err *why);
 
 #endif

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/text/saved.h"
+
 #define PEM_LEN_MAX (1U << 20)
 
 int pem_read(const char *path, struct buf *out, struct err *err)
@@ -21,6 +23,14 @@ int pem_read(const char *path, struct buf *out, struct err *err)
     (void)fclose(file);
     if (out->len > PEM_LEN_MAX)
         ret = -EFBIG;
+    if (ret == 0 && saved_check_encoding(buf_span(out), err) < 0)
+        return err_wrap(err, -EINVAL, "%s", path);
+    if (ret == 0) { /* libcurl may not find a certificate behind a byte order mark */
+        struct span text = saved_without_bom(buf_span(out));
+
+        memmove(out->data, text.data, text.len);
+        out->len = text.len;
+    }
     return ret < 0 ? err_set(err, ret, "%s: %s", path, strerror(-ret)) : 0;
 }
 

@@ -16,9 +16,9 @@
 #include <unistd.h>
 
 #include "common/base/bg_task.h"
+#include "common/text/token_file.h"
 #include "common/tls/identity.h"
 #include "common/base/log.h"
-#include "common/base/token.h"
 #include "common/ring/membership.h"
 
 #define RELOAD_PERIOD_US 1000000U

@@ -14,6 +14,7 @@
 #include "common/base/clock.h"
 #include "common/base/minmax.h"
 #include "common/proto/version.h"
+#include "common/text/saved.h"
 #include "common/transport/resolver.h"
 
 #define TIMEOUT_S 30L
@@ -47,13 +48,15 @@ static int read_bearer(const char *path, char out[BEARER_LEN_MAX + 1], struct er
     size_t len = file != NULL ? fread(out, 1, BEARER_LEN_MAX + 1, file) : 0;
     int code = file == NULL || ferror(file) ? errno : 0;
     bool is_valid = len <= BEARER_LEN_MAX;
+    struct span token;
 
     if (file != NULL)
         (void)fclose(file);
     if (code != 0) /* not -ENOENT, which would say that an object is gone */
         return err_set(why, -EIO, "token file %s: %s", path, strerror(code));
-    while (len > 0 && isspace((unsigned char)out[len - 1]))
-        len--;
+    token = saved_trim(span_of(out, len));
+    len = token.len;
+    memmove(out, token.data, len);
     for (size_t i = 0; i < len; i++)
         is_valid = is_valid && isgraph((unsigned char)out[i]);
     if (!is_valid || len == 0)

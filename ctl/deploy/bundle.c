@@ -6,6 +6,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/token.h"
+#include "common/text/token_file.h"
 #include "ctl/base/operand.h"
 #include "ctl/base/output.h"
 #include "ctl/deploy/bundle_format.h"

@@ -4,6 +4,8 @@
 #include <jansson.h>
 #include <stdlib.h>
 
+#include "common/text/saved.h"
+#include "common/text/token_file.h"
 #include "common/tls/identity.h"
 #include "common/base/json.h"
 #include "common/base/token.h"
@@ -197,10 +199,13 @@ int bundle_decode(struct span text, struct bundle *out, struct err *err)
     json_t *top;
     int rc;
 
+    if (saved_check_encoding(text, err) < 0)
+        return -EINVAL;
+    text = saved_without_bom(text);
     if (text.len == 0)
         return err_set(err, -EINVAL, "it is empty");
     top = json_loadb((const char *)text.data, text.len, JSON_REJECT_DUPLICATES, &why);
-    if (top == NULL && strchr("{\n", text.data[0]) == NULL)
+    if (top == NULL && strchr("{\r\n", text.data[0]) == NULL)
         return err_set(err, -EINVAL, "it begins with other text, such as a login banner");
     if (top == NULL)
         return err_set(err, -EINVAL, "it is truncated or damaged at byte %d", why.position);

@@ -3,6 +3,7 @@
 
 #include <time.h>
 
+#include "common/text/token_file.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/new_file.h"
 #include "ctl/base/output.h"

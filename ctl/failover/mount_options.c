@@ -8,6 +8,7 @@
 #include "common/base/json.h"
 #include "common/base/text.h"
 #include "common/proto/keypath.h"
+#include "common/text/saved.h"
 #include "ctl/base/connection.h"
 #include "ctl/deploy/bundle_format.h"
 #include "ctl/deploy/paths.h"
@@ -131,10 +132,10 @@ int mount_options_plan(struct setup *s, const char *instance, const struct mount
     rc = path_read(path, &old, &st, err);
     if (o != NULL)
         buf_addf(&text, ASSIGNMENT "'%s'\n", o->list);
-    for (struct span rest = buf_span(&old); rest.len > 0;) {
+    for (struct span rest = saved_without_bom(buf_span(&old)); rest.len > 0;) {
         struct span line = text_until(&rest, '\n');
 
-        if (!span_has_prefix(text_trim(line), span_str(ASSIGNMENT)))
+        if (!span_has_prefix(saved_trim(line), span_str(ASSIGNMENT)))
             buf_addf(&text, "%.*s\n", (int)line.len, line.data);
     }
     if (text.err < 0)

@@ -9,6 +9,7 @@
 #include "common/base/token.h"
 #include "common/ring/address.h"
 #include "common/ring/config.h"
+#include "common/ring/layout_draft.h"
 #include "common/status/hosts.h"
 #include "ctl/base/command.h"
 #include "ctl/base/new_file.h"
@@ -132,7 +133,9 @@ static int make_config(struct ctl *ctl, const char *admin_hash, struct buf *out,
              factor, names[CA_CERT], admin_hash, names[NODE_TOKEN], names[ADMIN_TOKEN]);
     if (out->err < 0)
         return out->err;
-    return config_parse(names[CONFIG], buf_span(out), &ctl->cfg, err) < 0 ? EXIT_USAGE : 0;
+    if (config_parse(names[CONFIG], buf_span(out), &ctl->cfg, err) < 0)
+        return EXIT_USAGE;
+    return layout_check_zones(ring_spec(ctl->cfg->ring), NULL, err) < 0 ? EXIT_USAGE : 0;
 }
 
 static int make_certificates(const struct config *cfg, struct new_file *files, struct err *err)

@@ -71,7 +71,7 @@ static bool hash_bearer(const struct exchange *x, uint8_t hash[TOKEN_HASH_LEN])
     if (value == NULL || strncasecmp(value, SCHEME, strlen(SCHEME)) != 0)
         return false;
     value += strlen(SCHEME);
-    return token_hash(span_str(value + strspn(value, " ")), hash) == 0;
+    return token_hash(text_trim(span_str(value)), hash) == 0;
 }
 
 bool access_admit_anonymous(struct service *s)

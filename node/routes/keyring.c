@@ -10,6 +10,7 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/client/round/prober.h"
+#include "common/text/token_file.h"
 
 #define STATE_TOKENS "tokens"
 #define REFRESH_US 400000U

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "common/cluster/token_table.h"
+#include "common/text/token_file.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check_table(struct span bytes)
@@ -26,8 +27,12 @@ static void check_table(struct span bytes)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct span text = span_of(data, size);
+    struct buf tokens = {0};
 
     check_table(text);
+    if (token_file_parse(text, &tokens, &(struct err){0}) == 0 && size < 4096)
+        CLAIM(token_file_is_valid(buf_span(&tokens)));
+    buf_fini(&tokens);
     for (struct span line; (line = token_next_line(&text)).len > 0;)
         CLAIM(!memchr(line.data, '\n', line.len) && !memchr(line.data, '\r', line.len));
     CLAIM(text.len == 0);

@@ -48,6 +48,13 @@ def test_enable_changes_only_the_options_that_it_names(cluster, repository):
     assert [command[0] for command in proxy.commands("backup")] == ["--limit-upload=9999"]
 
     recorded, = cluster.config_path.parent.glob("offsite-*.json")
+    saved = recorded.read_text()
+    for text, cause in ('{"password_file": "a",\n}', b"line 2, column 1: JSON does not allow a trailing comma"), \
+                       ('{"password_file": 5}', b"password_file needs a string"):
+        recorded.write_text(text)
+        assert cause in kvctl(cluster, "offsite", "run", env=without_password, code=1).stderr
+    recorded.write_bytes(f"\ufeff{saved}\r\n".encode())
+    kvctl(cluster, "offsite", "run", env=without_password)
     os.chown(recorded, 1, 1)  # its options could run any program
     assert b"--password-file" in kvctl(cluster, "offsite", "run", env=without_password, code=2).stderr
 

@@ -346,7 +346,7 @@ static void invalid_fields_of_the_file_are_named(void **state)
     struct fixture *f = *state;
     const char *const cases[][2] = {
         {",\"weight\":0}]", "nodes[0]: weight: 0 is not"},
-        {",\"weight\":\"2\"}]", "nodes[0]: weight: \"2\" is not"},
+        {",\"weight\":\"2\"}]", "nodes[0]: weight: needs a number, found a string"},
         {",\"weight\":1e30}]", "nodes[0]: weight: 1e30 is not"},
         {",\"zone\":1}]", "nodes[0]: zone: needs a string"},
         {"}],\"cluster_id\":\"c1\"", "cluster_id: \"c1\" needs 16"},

@@ -117,7 +117,7 @@ static void the_password_comes_from_a_file_or_else_the_environment(void **state)
     redis_url_fini(&u);
 
     assert_int_equal(redis_url_parse("redis://h", &u, &err), 0);
-    write_file(path, "s3cret word\nmore\n", 0600);
+    write_file(path, "\xef\xbb\xbfs3cret word \r\nmore\n", 0600);
     assert_int_equal(redis_url_password(&u, path, &err), 0);
     assert_string_equal(u.password, "s3cret word");
     redis_url_fini(&u);

@@ -2,11 +2,13 @@
 #include "ctl/offsite/job/job_options.h"
 
 #include <fcntl.h>
+#include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "common/base/text.h"
+#include "common/text/saved.h"
 #include "ctl/base/new_file.h"
 #include "ctl/deploy/paths.h"
 
@@ -34,15 +36,37 @@ static int fill_from_text(char **out, const char *text)
     return text != NULL ? fill(out, span_str(text)) : 0;
 }
 
+static int check_json(struct span text, struct err *err)
+{
+    json_t *top, *value;
+    const char *name;
+    int rc = saved_json(text, &top, err);
+
+    if (rc == 0 && !json_is_object(top))
+        rc = err_set(err, -EINVAL, "it is not a JSON object");
+    json_object_foreach(top, name, value)
+    {
+        if (!json_is_string(value) && !json_is_null(value))
+            rc = err_set(err, -EINVAL, "%s needs a string", name);
+    }
+    json_decref(top);
+    return rc;
+}
+
 static int parse_file(struct job_options *o, const struct new_file *file, struct err *err)
 {
     struct json_member members[N_MEMBERS] = {{member_names[PASSWORD_FILE], .coded = true},
                                              {member_names[RESTIC_OPTIONS], .coded = true}};
-    int rc = json_read(buf_span(&file->text), members, N_MEMBERS);
+    struct span text = saved_without_bom(buf_span(&file->text));
+    struct err why = {"a field is given twice, or is not Base64"};
+    int rc = json_read(text, members, N_MEMBERS);
 
-    if (rc < 0)
-        err_set(err, rc, "%s is malformed; delete it, and repeat 'kvctl offsite enable'",
-                file->path);
+    if (rc < 0) {
+        (void)check_json(text, &why);
+        err_set(err, rc,
+                "%s is malformed: %s; correct it, or delete it and repeat 'kvctl offsite enable'",
+                file->path, why.msg);
+    }
     if (rc == 0)
         rc = fill(&o->password_file, buf_span(&members[PASSWORD_FILE].value));
     if (rc == 0)

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "common/text/saved.h"
 
 #define HEX_ESCAPE_LEN 4U /* \xNN */
 
@@ -54,8 +55,8 @@ struct span unit_setting(struct span unit, const char *name)
     while (unit.len > 0) {
         struct span value = text_until(&unit, '\n');
 
-        if (span_eq(text_until(&value, '='), span_str(name)))
-            return value;
+        if (span_eq(saved_trim(text_until(&value, '=')), span_str(name)))
+            return saved_trim(value);
     }
     return unit;
 }
@@ -69,36 +70,47 @@ void unit_add_variable(struct buf *out, struct span name, struct span value)
     buf_add_str(out, "\"\n");
 }
 
-/* Takes a value and its newline from *rest. A value in quotes may have several lines. */
+/*
+ * Takes a value and its newline from *rest. A value in quotes may have several lines. Whitespace
+ * around it does not count, nor does the CR of a CRLF.
+ */
 static void take_value(struct buf *out, struct span *rest)
 {
-    bool is_quoted = false;
-    size_t i = 0;
+    size_t i = 0, start = out->len, end = out->len;
+    uint8_t quote = 0;
 
-    for (; i < rest->len && (is_quoted || rest->data[i] != '\n'); i++) {
-        if (rest->data[i] == '"') {
-            is_quoted = !is_quoted;
+    for (; i < rest->len && (quote != 0 || rest->data[i] != '\n'); i++) {
+        uint8_t c = rest->data[i];
+
+        if (quote != 0 ? c == quote : c == '"' || (c == '\'' && out->len == start)) {
+            quote = quote != 0 ? 0 : c;
             continue;
         }
-        i += rest->data[i] == '\\' && i + 1 < rest->len;
-        if (rest->data[i] != 0)
+        i += c == '\\' && quote != '\'' && i + 1 < rest->len;
+        if (rest->data[i] != 0 && (quote != 0 || !isspace(c) || out->len > start))
             buf_u8(out, rest->data[i]);
+        if (quote != 0 || !isspace(c))
+            end = out->len;
     }
+    out->len = end;
     *rest = text_from(*rest, i + (i < rest->len));
 }
 
 void unit_split_variables(struct buf *out, struct span file)
 {
     while (file.len > 0) {
+        struct span rest = file, line = text_until(&rest, '\n'), value = line;
+        struct span before = text_until(&value, '='), name = saved_trim(before);
         size_t len = 0;
 
-        while (len < file.len && (isalnum(file.data[len]) || file.data[len] == '_'))
+        while (len < name.len && (isalnum(name.data[len]) || name.data[len] == '_'))
             len++;
-        if (len == 0 || len == file.len || file.data[len] != '=') {
-            (void)text_until(&file, '\n');
+        if (len == 0 || len < name.len || before.len == line.len) {
+            file = rest;
             continue;
         }
-        buf_add_span(out, text_until(&file, '='));
+        file = text_from(file, before.len + 1);
+        buf_add_span(out, name);
         buf_u8(out, 0);
         take_value(out, &file);
         buf_u8(out, 0);

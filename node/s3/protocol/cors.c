@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "common/base/text.h"
+#include "common/text/saved.h"
 #include "node/s3/protocol/xml_read.h"
 #include "node/s3/protocol/xml_write.h"
 
@@ -105,8 +106,12 @@ static enum s3_code take_element(void *arg, const char *path, struct span text, 
 {
     struct parser *p = arg;
 
-    if (span_has_prefix(span_str(path), span_str(RULE_PATH "/")))
-        return take_field(&p->rule, path + strlen(RULE_PATH "/"), text_trim(text), why);
+    if (span_has_prefix(span_str(path), span_str(RULE_PATH "/"))) {
+        enum s3_code code =
+            take_field(&p->rule, path + strlen(RULE_PATH "/"), saved_trim(text), why);
+
+        return code == S3_OK ? S3_OK : err_wrap(why, (int)code, "rule %u", p->n_rules + 1);
+    }
     if (strcmp(path, ROOT) == 0)
         return p->n_rules > 0 ? S3_OK : err_set(why, S3_MALFORMED_XML, "there is no CORSRule");
     if (strcmp(path, RULE_PATH) != 0)

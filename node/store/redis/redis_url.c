@@ -9,6 +9,7 @@
 
 #include "common/base/text.h"
 #include "common/proto/keypath.h"
+#include "common/text/saved.h"
 
 #define SCHEME "redis://"
 #define PASSWORD_LEN_MAX 4096u
@@ -122,6 +123,7 @@ int redis_url_parse(const char *text, struct redis_url *out, struct err *err)
 static int read_line(const char *path, char *line, size_t len, struct err *err)
 {
     FILE *f = fopen(path, "re");
+    struct span password;
     struct stat st;
     int ret = 0;
 
@@ -134,7 +136,11 @@ static int read_line(const char *path, char *line, size_t len, struct err *err)
     else if (fgets(line, (int)len, f) == NULL && ferror(f))
         ret = err_set(err, -EIO, "%s cannot be read", path);
     fclose(f);
-    line[strcspn(line, "\r\n")] = '\0';
+    if (ret == 0 && saved_check_encoding(span_str(line), err) < 0)
+        ret = err_wrap(err, -EINVAL, "%s", path);
+    password = saved_trim(span_of(line, strcspn(line, "\r\n")));
+    memmove(line, password.data, password.len);
+    line[password.len] = '\0';
     if (ret == 0 && line[0] == '\0')
         ret = err_set(err, -EINVAL, "%s has no password in its first line", path);
     return ret;
