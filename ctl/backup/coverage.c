@@ -73,6 +73,9 @@ int coverage_add(struct coverage *c, const struct tar_member *m, struct leftover
     if (m->has_dumpdir && follow_dumpdir(c, m, l) < 0)
         return -ENOMEM;
     if (m->has_prefix) {
+        if (l->load->deletes &&
+            selection_check_saved(l->load->selection, m->prefix, l->load->err) < 0)
+            return err_wrap(l->load->err, -EINVAL, "--delete cannot use this backup as it is");
         c->kind = COVERS_SAVED_PREFIX;
         return buf_set(&c->prefix, m->prefix);
     }

@@ -19,7 +19,7 @@ struct coverage {
     struct err doubt; /* unless empty, the reason why the archive proves no key to be obsolete */
 };
 
-/* Call for each member, selected or not. */
+/* Call for each member, selected or not. -EINVAL: see selection_check_saved(). */
 int coverage_add(struct coverage *c, const struct tar_member *m, struct leftovers *l);
 /* Call after the last. Warns of a doubt, or if --delete reaches less than the user may expect. */
 int coverage_end(const struct coverage *c, struct leftovers *l);

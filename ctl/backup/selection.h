@@ -1,8 +1,8 @@
-/* selection.h - the keys that --prefix or --path selects for a restore. No call blocks. */
+/* selection.h - the keys that a prefix or --path selects for a restore. No call blocks. */
 #ifndef KVFS_CTL_BACKUP_SELECTION_H
 #define KVFS_CTL_BACKUP_SELECTION_H
 
-#include "ctl/base/command.h"
+#include "ctl/base/prefix_option.h"
 
 /* {0} selects all keys. */
 struct key_selection {
@@ -12,14 +12,18 @@ struct key_selection {
 
 /* clang-format off */
 #define SELECTION_OPTIONS \
-    {.name = "prefix", .value = "PREFIX", \
-     .help = "Include only keys that begin with PREFIX."}, \
+    PREFIX_OPTIONS("Restore only"), \
     {.name = "path", .value = "KEY", \
      .help = "Restore only this file or directory, named from the mount's root."}
 /* clang-format on */
 
 /* Reads the SELECTION_OPTIONS of a command. Returns EXIT_OK or EXIT_USAGE. */
 int selection_parse(const struct ctl *ctl, struct key_selection *out, struct err *err);
+/*
+ * For a restore that deletes. Returns -EINVAL if the selection leaves the range to the prefix with
+ * which the keys were saved, and that lacks its slash.
+ */
+int selection_check_saved(struct key_selection s, struct span saved, struct err *err);
 bool selection_has(struct key_selection s, struct span key);
 
 #endif

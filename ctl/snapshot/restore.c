@@ -190,6 +190,8 @@ static int run(struct ctl *ctl, struct err *err)
     if (rc == 0)
         rc = saved_range_find(&saved, ctl->cluster, ctl->operands[0], r.compare.selection.prefix,
                               err);
+    if (rc == 0 && (rc = selection_check_saved(r.compare.selection, saved.prefix, err)) < 0)
+        err_wrap(err, rc, "the snapshot was not restored");
     r.compare.cluster = ctl->cluster;
     r.compare.number = saved.number;
     r.compare.prefix = saved.prefix;

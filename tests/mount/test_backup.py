@@ -154,7 +154,7 @@ with (Claims() as t,
         for key in ("tree/size-1", large, "far"):
             put(target, key, b"newer")
         os.rename(there / "tree/size-65536", there / "renamed")
-        report = json.loads(kvctl(target, "--json", "restore", file, "--prefix=tree/size", code=5).stdout)
+        report = json.loads(kvctl(target, "--json", "restore", file, "--key-prefix=tree/size", code=5).stdout)
         eq((report["keys"], report["bytes"], report["skipped"]), (1, 65536, 5))
         eq([get(target, "tree/size-1"), get(target, large)], [b"newer"] * 2)
         wait_until((there / "tree/size-65536").exists, 30, "the mount sees the restored file")

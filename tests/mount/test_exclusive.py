@@ -138,7 +138,7 @@ def test_a_full_quota_does_not_prevent_a_takeover(cluster, holder):
 def test_a_snapshot_restore_warns_of_the_holder(cluster, holder):
     kvctl(cluster, "snapshot", "create", "before")
     (holder.path / "later").touch()
-    warnings = kvctl(cluster, "snapshot", "restore", "before", "--prefix", "lat", "--dry-run", text=True).stderr
+    warnings = kvctl(cluster, "snapshot", "restore", "before", "--key-prefix", "lat", "--dry-run", text=True).stderr
     assert f"an exclusive mount on {os.uname().nodename} holds /;" in warnings
 
 

@@ -194,7 +194,7 @@ with Claims() as t:
 
         with t.claim("restore --overwrite replaces names, and writes through none"):
             eq(call("PUT", "day/0/large", b"newer").status, 200)
-            kvctl(c, "restore", "--overwrite", "--prefix", "day/2/l", path)
+            kvctl(c, "restore", "--overwrite", "--key-prefix", "day/2/l", path)
             eq([call("GET", f"day/{day}/large").body for day in range(3)], [b"newer", b"newer", LARGE])
             kvctl(c, "restore", "--overwrite", path)
             eq(groups("day/"), before)

@@ -91,8 +91,8 @@ def test_a_restore_that_leaves_nothing_says_nothing(cluster, archive):
 
 
 @pytest.mark.parametrize("options, deleted", [
-    ([], NEW), (["--path=app"], NEW_IN_APP), (["--path=app/"], NEW_IN_APP), (["--prefix=app"], NEW[:5]),
-    (["--path=app/db"], []), (["--prefix=app/db"], ["app/db-wal"])])
+    ([], NEW), (["--path=app"], NEW_IN_APP), (["--path=app/"], NEW_IN_APP), (["--key-prefix=app"], NEW[:5]),
+    (["--path=app/db"], []), (["--key-prefix=app/db"], ["app/db-wal"])])
 def test_delete_does_what_its_dry_run_lists(cluster, archive, options, deleted):
     before = backup(cluster)
     lines = restore(cluster, archive, "--delete", "--dry-run", *options).stdout.decode().splitlines()
@@ -124,7 +124,7 @@ def test_many_keys_are_counted_but_few_are_named(cluster, archive):
 
 
 @pytest.mark.parametrize("source", [["--prefix=logs/"], ["--snapshot=s"]])
-@pytest.mark.parametrize("options", [[], ["--path=logs"], ["--prefix=l"]])
+@pytest.mark.parametrize("options", [[], ["--path=logs"], ["--key-prefix=l"]])
 def test_a_backup_covers_its_own_prefix(cluster, source, options):
     store(cluster, "logs/2026-01", "logs/2026-02")
     kvctl(cluster, "snapshot", "create", "s", "--prefix=logs/")

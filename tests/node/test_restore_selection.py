@@ -34,7 +34,7 @@ def backup(cluster):
 @pytest.mark.parametrize("source", ["archive", "snapshot"])
 @pytest.mark.parametrize("option, restored", [
     ("--path=db", ["db"]), ("--path=dir", ["dir/a", "dir/sub/b"]), ("--path=dir/", ["dir/a", "dir/sub/b"]),
-    ("--path=d", []), ("--prefix=db", ["db", "db-wal"])])
+    ("--path=d", []), ("--key-prefix=db", ["db", "db-wal"])])
 def test_a_path_selects_whole_names_and_a_prefix_does_not(cluster, archive, source, option, restored):
     kvctl(cluster, *(["restore", archive, "--overwrite"] if source == "archive" else ["snapshot", "restore", "s"]),
           option)
@@ -56,7 +56,7 @@ def test_an_empty_or_ambiguous_selection_is_refused():
 @pytest.mark.parametrize("options, code, listed", [([], 5, ["db"]), (["--overwrite"], 0, ["db", "db-wal"])])
 def test_a_dry_run_predicts_the_restore_and_changes_nothing(cluster, archive, options, code, listed):
     def restore(*more):
-        return kvctl(cluster, "restore", archive, "--prefix=db", *options, *more, code=code).stdout.decode()
+        return kvctl(cluster, "restore", archive, "--key-prefix=db", *options, *more, code=code).stdout.decode()
 
     cluster.http("DELETE", "/kv/db")
     before = backup(cluster)

@@ -86,7 +86,7 @@ with Claims() as t, TokenCluster(base_port=BASE) as c:
             (2, "NAME must be", "revoke", c.tokens["app"]),
             (2, "--role root", "create", "x", "--role", "root"),
             (2, "--prefix", "create", "x", "--prefix", ""),
-            (2, "--prefix", "create", "x", "--prefix", "a" * 256),
+            (2, "--prefix", "create", "x", "--prefix", "a" * 255 + "/"),
             (2, "--prefix", "create", "x", "--prefix", "a/", "--role", "admin"),
             (4, "only an admin", "create", "x", "--token-file", c.file("app")),
             (4, "only an admin", "list", "--token-file", c.file("app")),

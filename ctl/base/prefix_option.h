@@ -1,0 +1,21 @@
+/*
+ * prefix_option.h - --prefix and --key-prefix, for the commands that grant, replace or delete.
+ * Without its slash, the prefix of "app/" would also select "app-uploads/".
+ */
+#ifndef KVFS_CTL_BASE_PREFIX_OPTION_H
+#define KVFS_CTL_BASE_PREFIX_OPTION_H
+
+#include "ctl/base/command.h"
+
+/* clang-format off */
+#define PREFIX_OPTIONS(action) \
+    {.name = "prefix", .value = "PREFIX", \
+     .help = action " this directory, which must end in `/`."}, \
+    {.name = "key-prefix", .value = "TEXT", \
+     .help = action " keys that begin with TEXT, such as `user:`."}
+/* clang-format on */
+
+/* Reads either into *out, which is empty without both. Returns EXIT_OK or EXIT_USAGE. */
+int prefix_option_read(const struct ctl *ctl, size_t len_max, struct span *out, struct err *err);
+
+#endif
