@@ -130,14 +130,16 @@ void http_date(int64_t ns, char out[HTTP_DATE_LEN])
 int http_date_parse(const char *s, int64_t *out)
 {
     static const char *const forms[] = {"%a, %d %b %Y %H:%M:%S GMT", "%A, %d-%b-%y %H:%M:%S GMT",
-                                        "%a %b %d %H:%M:%S %Y"};
+                                        "%a %b %d %H:%M:%S %Y", "%a, %d %b %Y %H:%M:%S UTC",
+                                        "%a, %d %b %Y %H:%M:%S %z"};
 
     for (size_t i = 0; i < sizeof(forms) / sizeof(forms[0]); i++) {
         struct tm tm = {0};
         const char *end = strptime(s, forms[i], &tm);
+        long offset_s = tm.tm_gmtoff; /* which timegm() clears */
 
         if (end != NULL && *skip_blanks(end) == '\0') {
-            *out = timegm(&tm);
+            *out = timegm(&tm) - offset_s;
             return 0;
         }
     }

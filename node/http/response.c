@@ -15,7 +15,7 @@ void response_header_span(struct response *r, const char *name, struct span valu
     size_t start = r->headers.len;
 
     for (size_t i = 0; i < value.len; i++)
-        if (value.data[i] < ' ' || value.data[i] == 0x7f)
+        if ((value.data[i] < ' ' && value.data[i] != '\t') || value.data[i] == 0x7f)
             return;
     buf_add(&r->headers, name, strlen(name) + 1);
     buf_add_span(&r->headers, value);

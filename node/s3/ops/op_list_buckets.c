@@ -22,13 +22,13 @@ static enum s3_code check(struct s3_request *rq, struct err *why)
     return code != S3_OK ? code : s3_number(rq, "max-buckets", &l->limit, why);
 }
 
-/* No URL can name the directories "", "." and "..". */
+/* No URL can name the directories "", "." and "..", and this listing has no encoding-type. */
 static bool is_bucket(const struct s3_request *rq, const struct entry *e, struct span dir)
 {
     struct span name = span_of(dir.data, dir.len - 1);
 
     return e->prefix_len > 0 && !span_has_prefix(span_str(".."), name) &&
-           name.len <= FILE_NAME_LEN_MAX && json_is_utf8(name) &&
+           name.len <= FILE_NAME_LEN_MAX && xml_can_hold(name) &&
            span_has_prefix(name, fields_span(&rq->query, "prefix")) &&
            scope_allows_list(&rq->scope, bucket_part_in_scope(dir, &rq->scope));
 }

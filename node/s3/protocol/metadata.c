@@ -29,7 +29,7 @@ static const struct standard_header {
 static bool is_header_value(struct span value)
 {
     for (size_t i = 0; i < value.len; i++)
-        if (iscntrl(value.data[i]))
+        if (iscntrl(value.data[i]) && value.data[i] != '\t')
             return false;
     return true;
 }

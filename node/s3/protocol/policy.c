@@ -112,13 +112,14 @@ static enum s3_code check_coverage(const struct evaluation *ev, struct err *why)
 
 static bool take_time(const char *text, int64_t *out)
 {
-    struct tm tm = {0};
+    struct tm tm = {0}, zone = {0};
     const char *end = text != NULL ? strptime(text, "%Y-%m-%dT%H:%M:%S", &tm) : NULL;
 
     if (end != NULL && *end == '.')
         end += 1 + strspn(end + 1, "0123456789");
-    *out = timegm(&tm);
-    return end != NULL && strcmp(end, "Z") == 0;
+    end = end != NULL ? strptime(end, "%z", &zone) : NULL;
+    *out = timegm(&tm) - zone.tm_gmtoff;
+    return end != NULL && *end == '\0';
 }
 
 static enum s3_code check_policy(struct evaluation *ev, const json_t *policy, int64_t now_s,

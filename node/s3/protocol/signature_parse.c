@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "common/base/text.h"
+#include "node/http/conditions.h"
 
 #define ALGORITHM "AWS4-HMAC-SHA256"
 #define TIMESTAMP_FORMAT "%Y%m%dT%H%M%SZ"
@@ -21,24 +22,23 @@ static enum s3_code refuse_algorithm(struct err *why)
                    "AWS4-HMAC-SHA256."); /* some clients look for these words */
 }
 
-/* Takes the time in one of the forms of X-Amz-Date and Date. */
+/* Takes the time in the form of X-Amz-Date, or as in Date, in any zone. */
 static bool take_time(struct signature *s, const char *text)
 {
-    static const char *const forms[] = {TIMESTAMP_FORMAT, "%a, %d %b %Y %H:%M:%S GMT",
-                                        "%a, %d %b %Y %H:%M:%S UTC", "%a, %d %b %Y %H:%M:%S +0000",
-                                        "%a, %d %b %Y %H:%M:%S -0000"};
+    struct tm tm = {0};
+    const char *end;
+    time_t t;
 
-    for (size_t i = 0; text != NULL && i < sizeof(forms) / sizeof(forms[0]); i++) {
-        struct tm tm = {0};
-        const char *end = strptime(text, forms[i], &tm);
-
-        if (end == NULL || *end != '\0')
-            continue;
+    if (text == NULL)
+        return false;
+    end = strptime(text, TIMESTAMP_FORMAT, &tm);
+    if (end != NULL && *end == '\0')
         s->time_s = timegm(&tm);
-        return strftime(s->timestamp, sizeof(s->timestamp), TIMESTAMP_FORMAT, &tm) ==
-               sizeof(s->timestamp) - 1;
-    }
-    return false;
+    else if (http_date_parse(text, &s->time_s) < 0)
+        return false;
+    t = s->time_s;
+    return gmtime_r(&t, &tm) != NULL && strftime(s->timestamp, sizeof(s->timestamp),
+                                                 TIMESTAMP_FORMAT, &tm) == sizeof(s->timestamp) - 1;
 }
 
 /* Returns NULL, or what is wrong. */
@@ -92,7 +92,9 @@ static enum s3_code take_header_time(const struct fields *headers, struct signat
 
     if (take_time(s, time != NULL ? time : fields_get(headers, "Date")) && s->time_s >= 0)
         return S3_OK;
-    return err_set(why, S3_ACCESS_DENIED, "a signature needs a valid x-amz-date or Date header");
+    return err_set(why, S3_ACCESS_DENIED,
+                   "a signature needs a valid x-amz-date or Date header, such as "
+                   "20270131T120000Z or Sun, 31 Jan 2027 13:00:00 +0100");
 }
 
 static enum s3_code parse_header(const struct fields *headers, struct signature *s, struct err *why)

@@ -29,14 +29,35 @@ void xml_close(struct buf *out, const char *name)
     buf_u8(out, '>');
 }
 
-void xml_text(struct buf *out, const char *name, struct span text)
+/* Returns the length of the first character, or 0 if XML 1.0 has no such one. */
+static size_t xml_char_len(struct span text)
+{
+    uint8_t c = text.data[0];
+
+    if ((c < ' ' && c != '\t' && c != '\n' && c != '\r') ||
+        span_has_prefix(text, span_str("\xEF\xBF\xBE")) ||
+        span_has_prefix(text, span_str("\xEF\xBF\xBF")))
+        return 0;
+    return utf8_char_len(text);
+}
+
+bool xml_can_hold(struct span text)
+{
+    for (size_t n; text.len > 0; text = text_from(text, n))
+        if ((n = xml_char_len(text)) == 0)
+            return false;
+    return true;
+}
+
+static void add_element(struct buf *out, const char *name, struct span text,
+                        size_t (*char_len)(struct span text))
 {
     xml_open(out, name);
     while (text.len > 0) {
         size_t n = utf8_char_len(text);
         uint8_t c = text.data[0];
 
-        if (n == 0)
+        if (char_len(text) == 0)
             buf_add_str(out, REPLACEMENT_CHARACTER);
         else if (c == '&' || c == '<' || c == '>')
             buf_add_str(out, c == '&' ? "&amp;" : c == '<' ? "&lt;" : "&gt;");
@@ -47,6 +68,11 @@ void xml_text(struct buf *out, const char *name, struct span text)
         text = text_from(text, n > 0 ? n : 1);
     }
     xml_close(out, name);
+}
+
+void xml_text(struct buf *out, const char *name, struct span text)
+{
+    add_element(out, name, text, xml_char_len);
 }
 
 void xml_number(struct buf *out, const char *name, uint64_t n)
@@ -71,7 +97,7 @@ void xml_time(struct buf *out, const char *name, int64_t ns)
 void xml_key(struct buf *out, const char *name, struct span key, bool url_encoded)
 {
     if (!url_encoded) {
-        xml_text(out, name, key);
+        add_element(out, name, key, utf8_char_len);
         return;
     }
     xml_open(out, name);

@@ -10,15 +10,16 @@
 void xml_begin(struct buf *out, const char *root); /* the declaration, and the root's start tag */
 void xml_open(struct buf *out, const char *name);
 void xml_close(struct buf *out, const char *name);
-/*
- * Each of these appends a whole element. Control characters become character references, as in S3;
- * bytes that are not UTF-8 become U+FFFD.
- */
+bool xml_can_hold(struct span text);
+/* Each of these appends a whole element. What XML cannot hold becomes U+FFFD. */
 void xml_text(struct buf *out, const char *name, struct span text);
 void xml_number(struct buf *out, const char *name, uint64_t n);
 void xml_bool(struct buf *out, const char *name, bool b);
 void xml_time(struct buf *out, const char *name, int64_t ns);
-/* A key or a part of one, which a listing with encoding-type=url has percent-encoded. */
+/*
+ * A key or a part of one, which a listing with encoding-type=url has percent-encoded. Otherwise
+ * control characters become character references as in S3, so that a client can repeat it that way.
+ */
 void xml_key(struct buf *out, const char *name, struct span key, bool url_encoded);
 void xml_owner(struct buf *out, const char *name);
 
