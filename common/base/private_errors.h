@@ -34,8 +34,6 @@ PRIVATE_ERROR(LINKS_CHANGED, 5020);
 PRIVATE_ERROR(MARKER_NEEDS_READ, 5030);
 /* The lease of the writer's locks is overdue. The write tries again, until its deadline. */
 PRIVATE_ERROR(EDIT_AWAITS_LEASE, 5040);
-/* The edit of a copy cannot decide without the source's bytes. */
-PRIVATE_ERROR(COPY_NEEDS_BYTES, 5050);
 /* The key was written since it was read or listed for a rename. */
 PRIVATE_ERROR(KEY_CHANGED, 5051);
 /* The key has not expired. */
@@ -67,7 +65,7 @@ PRIVATE_ERROR(HOLDERS_UNDECIDED, 5076);
 /* A condition of a copy or move has failed. */
 PRIVATE_ERROR(TARGET_DIFFERS, 6000);
 PRIVATE_ERROR(SOURCE_DIFFERS, 6001);
-/* The value does not suit the type of the file (special_files.h). */
+/* /kv/ stores no value at the key of a special file (special_files.h). */
 PRIVATE_ERROR(BREAKS_SPECIAL_FILE, 6002);
 
 /* --- fs --- */

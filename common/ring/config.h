@@ -38,6 +38,9 @@ struct config_auth {
     char *node_token_file, *token_file;
 };
 
+/* What a bare '+' in the query of an HTTP request means. */
+enum query_plus { PLUS_REFUSED, PLUS_LITERAL, PLUS_SPACE };
+
 /*
  * Immutable after config_load(). Nodes are sorted by id; their index here is their number in epoch
  * 0. Nodes and ring are only the starting point: the cluster may have changed since (membership.h).
@@ -52,7 +55,7 @@ struct config {
     enum ring_hash hash;
     uint64_t max_value_size;
     uint64_t flat_size_max; /* the largest flat value that format 1 may have stored */
-    bool plus_is_space;     /* "query_plus": "space" */
+    enum query_plus query_plus;
     struct config_tls tls;
     struct config_auth auth;
     uint64_t cluster_id;     /* 0: not given, so empty nodes may found a cluster */

@@ -2,17 +2,23 @@
 #include "node/http/query.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include "common/base/base64.h"
 #include "common/base/limits.h"
 #include "common/base/text.h"
 #include "common/proto/keypath.h"
 
+struct query_param query_base64(const char *name)
+{
+    return (struct query_param){name, .max = (KEY_LEN_MAX + 2) / 3 * 4, .plus = PLUS_LITERAL};
+}
+
 static int decode_value(struct query_param *p, struct span text)
 {
     int err = url_decode(&p->value, text, p->max != 0 ? p->max : KEY_LEN_MAX);
 
-    if (err != 0 || !p->plus_is_space)
+    if (err != 0 || p->plus != PLUS_SPACE)
         return err;
     /* Only a raw '+' is a space, not one that was decoded from %2B. */
     for (size_t from = 0, to = 0; from < text.len; to++) {
@@ -35,6 +41,11 @@ static int parse_one(struct span name, struct span value, struct query_param *pa
         if (p->given)
             return err_set(err, -EINVAL, "query parameter %s is given twice", p->name);
         p->given = true;
+        if (p->plus == PLUS_REFUSED && value.len > 0 && memchr(value.data, '+', value.len) != NULL)
+            return err_set(err, -EINVAL,
+                           "the '+' in query parameter %s is ambiguous: send a space as %%20 and a "
+                           "plus as %%2B, or set \"query_plus\" in cluster.json",
+                           p->name);
         r = decode_value(p, value);
         if (r == -ENAMETOOLONG)
             return err_set(err, r, "query parameter %s is too long", p->name);

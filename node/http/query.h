@@ -6,18 +6,22 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
+#include "common/ring/config.h"
 
 struct query_param {
     const char *name;
-    size_t max;         /* of the decoded value; 0: KEY_LEN_MAX */
-    bool plus_is_space; /* decode '+' as HTML forms do */
+    size_t max; /* of the decoded value; 0: KEY_LEN_MAX */
+    enum query_plus plus;
     bool given;
     struct buf value; /* decoded; empty for "name" and "name=" */
 };
 
+/* Returns a parameter that holds a key in Base64, where '+' is a digit. */
+struct query_param query_base64(const char *name);
 /*
  * Fills the n params, whose names are set. Returns 0, -ENOMEM, or an error with the reason in err
- * if a parameter is unknown, given twice, badly escaped (-EINVAL) or too long (-ENAMETOOLONG).
+ * if a parameter is unknown, given twice, badly escaped, has a refused '+' (-EINVAL), or is too
+ * long (-ENAMETOOLONG).
  */
 int query_parse(struct span query, struct query_param *params, unsigned n, struct err *err);
 void query_fini(struct query_param *params, unsigned n);

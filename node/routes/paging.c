@@ -21,17 +21,14 @@ static int take_cursor(struct query_param *p, struct span *out, struct err *why)
 int paging_parse(const struct config *cfg, struct span query, struct query_param *params,
                  unsigned n, struct list_args *out, struct err *why)
 {
-    const size_t base64_max = (KEY_LEN_MAX + 2) / 3 * 4;
-    const bool plus = cfg->plus_is_space;
     struct query_param *p = params;
     int err;
 
-    p[PAGING_PREFIX] = (struct query_param){.name = "prefix", .plus_is_space = plus};
-    p[PAGING_PREFIX_BASE64] = (struct query_param){.name = "prefix_base64", .max = base64_max};
-    p[PAGING_START_AFTER] = (struct query_param){.name = "start_after", .plus_is_space = plus};
-    p[PAGING_START_AFTER_BASE64] =
-        (struct query_param){.name = "start_after_base64", .max = base64_max};
-    p[PAGING_CURSOR] = (struct query_param){.name = "cursor", .max = base64_max};
+    p[PAGING_PREFIX] = (struct query_param){.name = "prefix", .plus = cfg->query_plus};
+    p[PAGING_PREFIX_BASE64] = query_base64("prefix_base64");
+    p[PAGING_START_AFTER] = (struct query_param){.name = "start_after", .plus = cfg->query_plus};
+    p[PAGING_START_AFTER_BASE64] = query_base64("start_after_base64");
+    p[PAGING_CURSOR] = query_base64("cursor");
     p[PAGING_LIMIT] = (struct query_param){.name = "limit"};
     *out = (struct list_args){.may_pause = true, .limit = LIST_LIMIT_DEFAULT};
     err = query_parse(query, p, n, why);

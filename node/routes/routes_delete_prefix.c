@@ -6,13 +6,16 @@
 #include <string.h>
 
 #include "common/client/keys/delete_prefix.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
 #include "node/routes/paging.h"
 #include "node/routes/routes.h"
 
+enum { KEY_PREFIX = N_PAGING_PARAMS, KEY_PREFIX_BASE64, N_PARAMS };
+
 struct kv_delete_prefix {
     struct task task;
-    struct query_param params[N_PAGING_PARAMS];
+    struct query_param params[N_PARAMS];
     struct prefix_deletion deletion;
     struct run_args run;
 };
@@ -36,7 +39,6 @@ static void on_deleted(void *arg, int err, const struct err *why)
     json_begin(&j, '{');
     field_number(&j, "deleted", d->n_deleted);
     paging_add_next(&j, d->more, buf_span(&d->next));
-    add_plus_warning(&j, &t->task);
     json_end(&j, '}');
     (void)reply_json(t->task.x, &text);
 }
@@ -66,9 +68,25 @@ static void delete_free(struct task *task)
 {
     struct kv_delete_prefix *t = container_of(task, struct kv_delete_prefix, task);
 
-    query_fini(t->params, N_PAGING_PARAMS);
+    query_fini(t->params, N_PARAMS);
     buf_fini(&t->deletion.next);
     free(t);
+}
+
+/* A prefix without its slash would also select the directory's neighbours. */
+static int take_prefix(struct query_param *p, struct span *prefix, struct err *why)
+{
+    bool is_literal = p[KEY_PREFIX].given || p[KEY_PREFIX_BASE64].given;
+
+    if (is_literal && (p[PAGING_PREFIX].given || p[PAGING_PREFIX_BASE64].given))
+        return err_set(why, -EINVAL, "prefix and key_prefix exclude each other");
+    if (is_literal)
+        return query_bytes(&p[KEY_PREFIX], &p[KEY_PREFIX_BASE64], prefix, why);
+    if (prefix->len > 0 && !key_is_marker(*prefix))
+        return err_set(why, -EINVAL,
+                       "prefix must end in / to delete a directory. To delete every key that "
+                       "begins with this text, use key_prefix");
+    return 0;
 }
 
 /* Ignoring a condition would delete what the client meant to protect. */
@@ -97,8 +115,11 @@ struct task *delete_prefix_begin(struct service *s, struct exchange *x, struct s
     (void)rest;
     if (t == NULL)
         return NULL;
-    err = paging_parse(s->cfg, exchange_query(x), t->params, N_PAGING_PARAMS, &t->deletion.list,
-                       &why);
+    t->params[KEY_PREFIX] = (struct query_param){.name = "key_prefix", .plus = s->cfg->query_plus};
+    t->params[KEY_PREFIX_BASE64] = query_base64("key_prefix_base64");
+    err = paging_parse(s->cfg, exchange_query(x), t->params, N_PARAMS, &t->deletion.list, &why);
+    if (err == 0)
+        err = take_prefix(t->params, &t->deletion.list.prefix, &why);
     if (err == 0)
         err = check_request(x, t->deletion.list.prefix, &why);
     if (err < 0)

@@ -123,7 +123,6 @@ static int make_page(const struct kv_list *l, const struct list_result *res, str
     if (n_other > 0)
         add_prefixes(l, &j, entries, true, &n_other);
     paging_add_next(&j, res->more, shown(l, buf_span(&res->next)));
-    add_plus_warning(&j, &l->task);
     json_end(&j, '}');
     buf_u8(out, '\n');
     return err != 0 ? err : out->err;

@@ -79,7 +79,7 @@ static void read_record(struct task *t)
 static int parse_query(struct ticket_request *rq, struct err *why)
 {
     struct query_param p[] = {
-        {.name = "key", .plus_is_space = rq->task.service->cfg->plus_is_space},
+        {.name = "key", .plus = rq->task.service->cfg->query_plus},
         {.name = "snapshot"},
     };
     int err = query_parse(exchange_query(rq->task.x), p, 2, why);

@@ -53,37 +53,28 @@ static int edit_move(void *ctx, const struct record *source, const struct record
     return check(t, &t->of_target, target);
 }
 
-static int check_special(const struct record *source, const struct span *bytes,
-                         const struct record *special)
-{
-    if (!special_takes_size(special, source->size))
-        return BREAKS_SPECIAL_FILE;
-    if (bytes == NULL)
-        return COPY_NEEDS_BYTES;
-    return special_takes_bytes(*bytes) ? 0 : BREAKS_SPECIAL_FILE;
-}
-
-static int edit_copy(void *ctx, const struct record *source, const struct span *bytes,
-                     const struct record *target, struct draft *next)
+static int edit_copy(void *ctx, const struct record *source, const struct record *target,
+                     struct draft *next)
 {
     struct kv_transfer *t = ctx;
+    int64_t now = now_ns(t);
     struct span type = {0};
     int err = check_source(t, source);
 
     if (err == 0)
         err = check(t, &t->of_target, target);
     if (err == 0 && source != target && special_is(target))
-        err = check_special(source, bytes, target);
+        err = BREAKS_SPECIAL_FILE;
     if (err < 0)
         return err;
-    (void)attr_find(source->attrs, ATTR_CONTENT_TYPE, (struct span){0}, &type);
-    next->rec.mtime_ns = now_ns(t);
-    next->rec.ctime_ns = ctime_next_in_cluster(target->ctime_ns, next->rec.mtime_ns);
-    if (!record_is_live(target))
-        next->rec.atime_ns = next->rec.mtime_ns;
+    next->rec.ctime_ns = ctime_next_in_cluster(target->ctime_ns, now);
     next->ttl_ms = t->query.ttl_ms;
     if (source == target) /* only the expiry is renewed */
         return 0;
+    next->rec.mtime_ns = now;
+    if (!record_is_live(target))
+        next->rec.atime_ns = now;
+    (void)attr_find(source->attrs, ATTR_CONTENT_TYPE, (struct span){0}, &type);
     return kv_draft_replacement(t->task.service, next, type, record_encoding(source), &t->attrs);
 }
 
@@ -113,7 +104,6 @@ static void reply_done(struct kv_transfer *t, const struct write_result *res)
     json_begin(&j, '{');
     kv_add_stored(t->task.service, &r, &j, buf_span(&t->key),
                   is_final && res->rec_is != WRITE_SUPERSEDED ? &res->rec.rec : NULL);
-    add_plus_warning(&j, &t->task);
     json_end(&j, '}');
     buf_u8(&text, '\n');
     response_json(&r, res->existed ? 200 : 201, &text);
@@ -214,12 +204,14 @@ static void transfer_free(struct task *task)
 }
 
 /* Returns false if it has replied. */
-static bool check_move(struct exchange *x, struct span from, struct span to)
+static bool check_keys(struct exchange *x, enum write_kind kind, struct span from, struct span to)
 {
-    if (span_eq(from, to))
+    if (kind == KV_MOVE && span_eq(from, to))
         reply_problem(x, 400, "a key cannot be moved onto itself");
-    else if (key_is_marker(from) || key_is_marker(to))
+    else if (kind == KV_MOVE && key_is_marker(from))
         reply_problem(x, 400, "a key that ends in / is a directory: move it on a mount");
+    else if (key_is_marker(to) && !span_eq(from, to))
+        reply_problem(x, 400, "a key that ends in / is a directory: add the file's name to it");
     return !exchange_replied(x);
 }
 
@@ -236,7 +228,7 @@ struct task *kv_transfer_begin(struct service *s, struct exchange *x, struct buf
     }
     t->key = key;
     t->query = query;
-    if (query.kind == KV_MOVE && !check_move(x, buf_span(&query.source), buf_span(&key)))
+    if (!check_keys(x, query.kind, buf_span(&query.source), buf_span(&key)))
         return &t->task;
     if (kv_take_conditions(x, &t->of_target))
         (void)kv_take_source_conditions(x, &t->of_source);

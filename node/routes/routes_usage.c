@@ -138,8 +138,8 @@ struct task *usage_begin(struct service *s, struct exchange *x, struct span rest
     if (u == NULL)
         return NULL;
     u->params[PREFIX].name = "prefix";
-    u->params[PREFIX_BASE64] =
-        (struct query_param){"prefix_base64", .max = 2 * (size_t)KEY_LEN_MAX};
+    u->params[PREFIX].plus = s->cfg->query_plus;
+    u->params[PREFIX_BASE64] = query_base64("prefix_base64");
     u->params[DEPTH].name = "depth";
     u->params[LIMIT].name = "limit";
     u->limit = LIMIT_DEFAULT;

@@ -93,7 +93,6 @@ static void add_greeting(struct watch_task *w, const struct layout *l, uint64_t 
     if (l->cluster != 0)
         peers_json_hex(&j, "cluster_id", l->cluster);
     json_position(&j, "latest", changes_life(s->changes), latest);
-    add_plus_warning(&j, &w->task);
     line_end(&j);
 }
 
@@ -316,9 +315,8 @@ static int take_params(struct watch_task *w, struct span query, struct err *why)
     int err;
 
     p[PREFIX].name = "prefix";
-    p[PREFIX].plus_is_space = w->task.service->cfg->plus_is_space;
-    p[PREFIX_BASE64].name = "prefix_base64";
-    p[PREFIX_BASE64].max = (KEY_LEN_MAX + 2) / 3 * 4;
+    p[PREFIX].plus = w->task.service->cfg->query_plus;
+    p[PREFIX_BASE64] = query_base64("prefix_base64");
     p[AFTER].name = "after";
     p[SLOT].name = "slot";
     err = query_parse(query, p, N_PARAMS, why);

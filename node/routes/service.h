@@ -128,8 +128,6 @@ void reply_not_allowed(struct exchange *x, const char *allow);
 bool only_get(struct exchange *x);
 /* Returns true if the URL has no query, else replies 400. */
 bool no_query(struct exchange *x);
-/* Adds "warning" to an open object if the query has a raw '+' that was taken literally. */
-void add_plus_warning(struct json *j, const struct task *t);
 /* Decodes the key in a path. Returns false if it has replied: 400, 414, or 503 if out of memory. */
 bool take_key(struct exchange *x, struct span path, struct buf *key);
 

@@ -37,13 +37,13 @@ static int take_kind(const char *method, const struct query_param *p, enum write
     return 0;
 }
 
-int write_query_parse(const char *method, struct span query, bool plus_is_space,
+int write_query_parse(const char *method, struct span query, enum query_plus plus,
                       struct write_query *out, struct err *why)
 {
     struct query_param p[N_PARAMS] = {
         [APPEND] = {.name = "append"},
-        [COPY_FROM] = {.name = "copy_from", .plus_is_space = plus_is_space},
-        [MOVE_FROM] = {.name = "move_from", .plus_is_space = plus_is_space},
+        [COPY_FROM] = {.name = "copy_from", .plus = plus},
+        [MOVE_FROM] = {.name = "move_from", .plus = plus},
         [TTL] = {.name = "ttl"},
     };
     enum write_kind kind = KV_PUT;

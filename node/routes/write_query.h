@@ -6,6 +6,7 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
+#include "common/ring/config.h"
 
 enum write_kind { KV_PUT, KV_DELETE, KV_APPEND, KV_COPY, KV_MOVE };
 
@@ -16,7 +17,7 @@ struct write_query {
 };
 
 /* method: PUT, DELETE or POST. 0, -ENOMEM, or another error with the reason in why. */
-int write_query_parse(const char *method, struct span query, bool plus_is_space,
+int write_query_parse(const char *method, struct span query, enum query_plus plus,
                       struct write_query *out, struct err *why);
 
 #endif

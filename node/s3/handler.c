@@ -83,6 +83,8 @@ static void request_free(struct s3_request *rq)
     buf_fini(&rq->multipart.key);
     buf_fini(&rq->object.metadata);
     buf_fini(&rq->object.parts);
+    buf_fini(&rq->object.source);
+    buf_fini(&rq->object.ceilings);
     buf_fini(&rq->object.kept);
     buf_fini(&rq->object.attrs);
     walk_free(rq->walk);

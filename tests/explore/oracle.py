@@ -3,15 +3,13 @@
 Calls on a mount are repeated in it. The methods here say what the other interfaces do to files. What Linux has no
 field for is kept in trusted.* attributes, so it follows links, renames and restores by itself."""
 import contextlib
-import dataclasses
 import os
 import shutil
 import stat
-import time
 import zlib
 
 import tree
-from tree import CAPABILITY, parents
+from tree import ACCESS_ACL, CAPABILITY, DEFAULT_ACL, parents
 
 EXPIRES = "trusted.expires"
 ETAG = "trusted.etag"  # the ETag of an S3 upload; it holds while the mtime and bytes are those in ETAG_BASIS
@@ -27,6 +25,10 @@ def s3_etag_of(entry):
     if entry.xattrs.get(ETAG_BASIS) == fingerprint(entry):
         return entry.xattrs[ETAG].decode()
     return None
+
+
+def is_plain(entry, mode):
+    return entry.mode & 0o1777 == mode and ACCESS_ACL not in entry.xattrs
 
 
 class Oracle:
@@ -105,18 +107,59 @@ class Oracle:
         self.set_xattr(key, CAPABILITY, None)
         self.set_xattr(key, ETAG_BASIS, None)
 
-    def retarget(self, key, target):
-        """Linux cannot change a symlink, so a new one takes all of its names."""
-        entry = self.entries[key]
-        first, *others = self.names(entry.number)
-        for name in first, *others:
-            os.unlink(self.place(name))
-        self.recreate(first, dataclasses.replace(entry, data=target, mtime_ns=time.time_ns()))
-        for name in others:
-            os.link(self.place(first), self.place(name), follow_symlinks=False)
+    # A copy's rights are modelled where one original decides them. tests/s3/test_copy_rights.py has the mixes.
+
+    def missing_parents(self, key):
+        return [name for name in parents(key) if name not in self.entries]
+
+    def heir_of(self, key):
+        """Returns the existing directory from which a new key inherits, or None."""
+        nearest = self.entries[parents(key)[len(self.missing_parents(key))]]
+        return nearest if nearest.hands_down else None
+
+    def originals(self, source, key):
+        """Returns the source's directories, the nearest first, up to the one that also has the key."""
+        own = [name for name in parents(source) if name not in parents(key)]
+        return [self.entries[name] for name in own or parents(source)[:1]]
+
+    def foresees_parents(self, source, key):
+        missing, originals = self.missing_parents(key), self.originals(source, key)
+        if not missing:
+            return True
+        if heir := self.heir_of(key):
+            return DEFAULT_ACL not in heir.xattrs and all(is_plain(entry, 0o755) for entry in originals)
+        return all(is_plain(entry, 0o755) for entry in originals[len(missing):])
+
+    def foresees_copy(self, source, key):
+        if key in self.entries:
+            return True
+        entry, heir = self.entries[source], self.heir_of(key)
+        may_lack_rights = is_plain(entry, 0o644) and entry.owner == (0, 0)
+        is_known = not heir or (any(is_plain(entry, mode) for mode in (0o600, 0o644, 0o700, 0o755))
+                                and not (may_lack_rights and DEFAULT_ACL in heir.xattrs))
+        return is_known and self.foresees_parents(source, key)
+
+    def give_rights(self, key, original, bits):
+        os.chown(self.place(key), *original.owner)
+        self.set_xattr(key, ACCESS_ACL, original.xattrs.get(ACCESS_ACL))
+        os.chmod(self.place(key), original.mode & bits)
+
+    def copy_parents(self, source, key):
+        self.make_parents(key)
+        originals = self.originals(source, key)
+        for level, name in enumerate([] if self.heir_of(key) else self.missing_parents(key)):
+            self.give_rights(name, originals[min(level, len(originals) - 1)], 0o1777)
+
+    def create_copy(self, source, key):
+        """Makes an empty file, unless there is one."""
+        if key not in self.entries:
+            self.copy_parents(source, key)
+            self.create(key, lambda path: os.mknod(path, self.entries[source].mode & 0o777))
+            if not self.heir_of(key):
+                self.give_rights(key, self.entries[source], 0o777)
 
     def move(self, source, target):
-        self.make_parents(target)
+        self.copy_parents(source, target)
         os.rename(self.place(source), self.place(target))
         self.prune(parents(source))
 

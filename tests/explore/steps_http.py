@@ -71,18 +71,26 @@ def http_append(x, token, key, data):
     x.oracle.write(key, data, "ab")
 
 
-@step(token=TOKEN, source=FILE, key=OBJECT, ttl=TTL)
-def http_copy(x, token, source, key, ttl):
+def will_copy(x, source, key):
+    if not x.oracle.foresees_copy(source, key):
+        raise StepOver
     x.will_access(source)
     x.will_upload(key)
+
+
+@step(token=TOKEN, source=FILE, key=OBJECT, ttl=TTL)
+def http_copy(x, token, source, key, ttl):
+    will_copy(x, source, key)
     answer = request(x, token, "POST", key, with_ttl(ttl, f"copy_from={quote(source)}"), b"")
-    x.oracle.write(key, x.oracle.entries[source].data)
+    if source != key:
+        x.oracle.create_copy(source, key)
+        x.oracle.write(key, x.oracle.entries[source].data)
     set_expiry(x, key, answer)
 
 
 @step(token=TOKEN, source=FILE, key=OBJECT)
 def http_move(x, token, source, key):
-    if x.number_at(source) == x.number_at(key):
+    if x.number_at(source) == x.number_at(key) or not x.oracle.foresees_parents(source, key):
         raise StepOver
     request(x, token, "POST", key, f"move_from={quote(source)}", b"")
     x.oracle.move(source, key)
@@ -90,20 +98,13 @@ def http_move(x, token, source, key):
 
 @step(token=TOKEN, key=SPECIAL, value=Choice("target", *VALUES), query=Choice("", "", "append"))
 def http_write_special(x, token, key, value, query):
-    data, retargets = VALUES[value], x.oracle.kind(key) == "symlink" and value == "target" and not query
-    request(x, token, "POST" if query else "PUT", key, query, data, "ok" if retargets else 409)
-    if retargets:
-        x.oracle.retarget(key, data)
+    request(x, token, "POST" if query else "PUT", key, query, VALUES[value], 409)
 
 
 @step(token=TOKEN, source=FILE, key=SPECIAL)
 def http_copy_to_special(x, token, source, key):
     x.will_access(source)
-    data = x.oracle.entries[source].data
-    retargets = x.oracle.kind(key) == "symlink" and 0 < len(data) < 4096 and not {*data} & {*b"\0\n"}
-    request(x, token, "POST", key, f"copy_from={quote(source)}", b"", "ok" if retargets else 409)
-    if retargets:
-        x.oracle.retarget(key, data)
+    request(x, token, "POST", key, f"copy_from={quote(source)}", b"", 409)
 
 
 @step(0.25, token=TOKEN, link=Key("symlink"), below=Choice("a", "d/a", ""))
@@ -215,9 +216,9 @@ def s3_put_on_special(x, key, data):
 
 @step(source=FILE, key=OBJECT)
 def s3_copy(x, source, key):
-    x.will_access(source)
-    x.will_upload(key)
+    will_copy(x, source, key)
     succeed(x, x.rig.s3.copy(source, key))
+    x.oracle.create_copy(source, key)
     entry = x.oracle.entries[source]
     store_object(x, key, entry.data, s3_etag_of(entry), entry.xattrs.get(NOTE))
 

@@ -1,9 +1,24 @@
-/* fuzz_acl.c - POSIX ACLs. Input: a u16 mode, and an ACL. */
+/* fuzz_acl.c - POSIX ACLs. Input: a u16 mode, and an ACL, which also serves as ceilings. */
 #include "tests/fuzz/fuzz.h"
 
 #include <sys/stat.h>
 
-#include "common/proto/attrs/acl.h"
+#include "common/proto/attrs/rights.h"
+
+static void check_ceilings(struct span ceilings, uint32_t mode)
+{
+    const struct creation c = {&(struct record){0}, mode, .ceilings = ceilings};
+    struct buf attrs = {0}, passed = {0};
+    struct record made;
+
+    if (rights_of_new_key(&c, &made, &attrs) == 0)
+        CLAIM((made.mode & (S_ISUID | S_ISGID)) == 0);
+    buf_set(&passed, ceilings);
+    ceilings_pass(&passed, 1, c.dir);
+    CLAIM(passed.len <= ceilings.len);
+    buf_fini(&attrs);
+    buf_fini(&passed);
+}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -14,6 +29,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     if (c.err != 0 || acl.len > ATTR_VALUE_LEN_MAX / 2)
         return 0;
+    check_ceilings(acl, asked);
     CLAIM(xattr_set(&dir, ACL_DEFAULT_ATTR, acl) == 0);
     CLAIM(acl_inherit(&made, buf_span(&dir), 022, &mode) == 0 && (mode & ~asked) == 0);
     CLAIM(xattr_find(buf_span(&made), ACL_DEFAULT_ATTR, NULL) == acl_is_valid(acl));

@@ -40,10 +40,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     static const char *const methods[] = {"POST", "PUT", "DELETE"};
     struct input in = {data, size};
     const char *method = methods[input_pick(&in, 3)];
-    bool plus_is_space = input_pick(&in, 2);
+    enum query_plus plus = input_pick(&in, PLUS_SPACE + 1);
     struct write_query q;
     struct err why = {""};
-    int err = write_query_parse(method, input_rest(&in), plus_is_space, &q, &why);
+    int err = write_query_parse(method, input_rest(&in), plus, &q, &why);
 
     if (err < 0) {
         CLAIM((err == -EINVAL || err == -ENAMETOOLONG) && why.msg[0] != '\0');

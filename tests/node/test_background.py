@@ -26,7 +26,7 @@ def n_requests(c):
 
 def store_and_delete(c, keys):
     kvctl(c, "restore", "-", input=tar_of(*((key, b"") for key in keys)))
-    while c.http("DELETE", "/kv?prefix=k&limit=10000").json()["cursor"]:
+    while c.http("DELETE", "/kv?key_prefix=k&limit=10000").json()["cursor"]:
         pass
 
 
@@ -43,7 +43,7 @@ def tombstones(t, c):
         sent = n_requests(c) - before
         assert sent < 2 * left, f"{sent} requests for {left} tombstones; one at a time takes nine each"
         eq(len(c.http("GET", "/kv").json()["keys"]), N_KEYS // 100)
-        eq(c.http("DELETE", "/kv?prefix=k").status, 200)
+        eq(c.http("DELETE", "/kv?key_prefix=k").status, 200)
         soon(lambda: n_tombstones(c), [0] * 4, 60)
     with t.claim("those that a replica has missed stay while it is away, and go once it is back"):
         c.kill9(4)

@@ -22,7 +22,6 @@ def page_through(c, field, parameter, **query):
     for _ in range(len(KEYS) + 1):
         page = c.http("GET", "/kv?" + urlencode({"limit": 1, **query})).json()
         found += names(page)
-        assert "warning" not in page, page
         if page[field] is None:
             return found
         assert re.fullmatch(r"[A-Za-z0-9_-]+", page["cursor"]), page
@@ -35,7 +34,7 @@ def fill(c):
         eq(c.http("PUT", "/kv/" + quote(key, safe="/+"), b"x").status, 201)
 
 
-def literal_plus(t, c):
+def cursors(t, c):
     fill(c)
     with t.claim("paging by cursor returns every key, also beside start_after"):
         eq(page_through(c, "cursor", "cursor"), KEYS)
@@ -43,10 +42,6 @@ def literal_plus(t, c):
     with t.claim("a malformed cursor is refused by name"):
         a = c.http("GET", "/kv?cursor=!!")
         eq((a.status, a.json()["detail"]), (400, 'cursor is not the "cursor" of an earlier page'))
-    with t.claim("by default a raw + is a plus, and the response warns about it"):
-        page = c.http("GET", "/kv?prefix=My%20Documents/a+").json()
-        eq(names(page), ["My Documents/a+b"])
-        assert "query_plus" in page["warning"], page
 
 
 def plus_as_space(t, c):
@@ -131,7 +126,7 @@ def partial_quorum(t, c):
 
 with Claims() as t:
     with Cluster(base_port=BASE, store="memory") as c:
-        literal_plus(t, c)
+        cursors(t, c)
         browsers(t, c)
         dates(t, c)
         blanks(t, c)

@@ -154,15 +154,15 @@ with Claims() as t:
         with t.claim("an absent, empty or internal prefix is refused, as is what would be ignored"):
             before = keys("")
             internal = base64.b64encode(b"\0").decode()
-            for query in "", "?prefix=", "?prefix", "?prefix_base64=", f"?prefix_base64={internal}", "?limit=5", \
-                         "?prefix=l&delimiter=/", "?prefix=l&snapshot=s", "?prefix=l&limit=0":
+            for query in "", "?prefix=", "?prefix", "?prefix_base64=", f"?key_prefix_base64={internal}", "?limit=5", \
+                         "?prefix=l/&delimiter=/", "?prefix=l/&snapshot=s", "?prefix=l/&limit=0":
                 eq(call("DELETE", query).status, 400, query)
-            eq(call("DELETE", "?prefix=l", If_Match="*").status, 400)
+            eq(call("DELETE", "?key_prefix=l", If_Match="*").status, 400)
             eq(keys(""), before)
 
         with t.claim("a token deletes only within its prefix"):
             for token, prefix in ("team", "team"), ("team", "l"), ("reader", "team/"):
-                eq(call("DELETE", f"?prefix={prefix}", token=token).status, 403)
+                eq(call("DELETE", f"?key_prefix={prefix}", token=token).status, 403)
             stopped = call("DELETE", "?prefix=team/", token="team")
             eq((stopped.status, "team/window" in stopped.json()["detail"]), (403, True))
             eq((keys("team/"), value("other/file")), (["team/window"], b"other/file"))

@@ -95,7 +95,8 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory") as c:
             eq(call(method, path, token="nobody")[0].status != 401, op.get("security") == [], f"{method} {path}")
 
     with t.claim("an operation knows its documented parameters, and no others that a route names"):
-        named = {name for source in ROUTES.glob("*.c") for name in re.findall(r'\.name = "(\w+)"', source.read_text())}
+        named = {name for source in ROUTES.glob("*.c")
+                 for name in re.findall(r'(?:\.name = |query_base64\()"(\w+)"', source.read_text())}
         eq(named | {"backups", "keys", "digests"}, set().union(*(query_of(op) for _, _, op in operations())))
         for path, method, op in operations():
             if method == "HEAD" or not query_of(op):

@@ -10,7 +10,7 @@ from clusters.s3 import OpenS3, SecuredS3, fails, md5_etag
 from kvctl import kvctl
 from kvtest import metric, need_fuse, soon
 
-NO_TARGETS = b"", b"port = 80\n", b"a\0b", b"x" * 4096, b"x" * 70_000
+VALUES = b"", b"releases/6", b'{"port":80}', b"port = 80\n", b"x" * 70_000
 
 
 @pytest.fixture
@@ -60,33 +60,21 @@ def move(cluster, key, value, **how):
 # --- onto a special file ---
 
 
-def test_a_copy_gives_a_symlink_no_attribute_that_linux_cannot_read(cluster, site):
-    (site / "target").write_text("releases/6")
-    os.setxattr(site / "target", "user.Content-Encoding", b"gzip")
-    assert cluster.http("POST", "/kv/site/current?copy_from=site/target").status == 200
-    soon(lambda: os.readlink(site / "current"), "releases/6")
-    assert os.listxattr(cluster.mount("fresh").path / "site/current", follow_symlinks=False) == []
-
-
-def test_a_symlink_takes_only_a_value_that_can_be_its_target(cluster, site):
+def test_a_symlink_takes_no_value(cluster, site):
     os.link(site / "current", site / "twin", follow_symlinks=False)
     for key in "site/current", "site/twin":
-        answers = [write(cluster, key, value) for write in (put, copy) for value in NO_TARGETS]
-        for answer in *answers, append(cluster, key, b"0"), append(cluster, key, b""):
+        for answer in (write(cluster, key, value) for write in (put, copy, append) for value in VALUES):
             assert "is a symlink" in refusal(answer) and "delete the key first" in refusal(answer)
         assert cluster.http("GET", f"/kv/{key}").body == b"releases/5"
-    for write, target in (put, "6"), (copy, "7"), (put, "p" * 4095), (copy, "c" * 4095):
-        assert write(cluster, "site/twin", target.encode()).status == 200
-        soon(lambda: os.readlink(site / "current"), target)  # noqa: B023 - it is called at once
+    (site / "next").symlink_to("releases/6")
+    assert cluster.http("POST", "/kv/site/current?move_from=site/next").status == 200
+    soon(lambda: os.readlink(site / "current"), "releases/6")
 
 
-def test_conditions_on_a_symlink_come_first_and_survive_a_copy(cluster, site):
+def test_conditions_on_a_symlink_come_first(cluster, site):
     for write in put, copy:
         assert write(cluster, "site/current", b"text\n", headers={"If-None-Match": "*"}).status == 412
-        cluster.wait_same(["site/current"], 30, "every replica has the link")
-        etag = cluster.http("HEAD", "/kv/site/current").headers["ETag"]
-        refusal(write(cluster, "site/current", b"text\n"))
-        assert write(cluster, "site/current", b"releases/6", headers={"If-Match": etag}).status == 200
+        refusal(write(cluster, "site/current", b"text\n", headers={"If-Match": "*"}))
 
 
 @pytest.mark.parametrize("name, mode", [("fifo", stat.S_IFIFO), ("socket", stat.S_IFSOCK),
@@ -118,10 +106,7 @@ def test_a_special_file_is_still_renewed_replaced_and_deleted(cluster, site):
 
 
 def s3_uploads(s3, key):
-    upload = s3.begin_upload(key)
-    s3.store(key, b"new", uploadId=upload, partNumber=1)
-    yield s3.complete(key, upload, {1: md5_etag(b"new")})
-    assert s3.call("DELETE", key, uploadId=upload).status == 204
+    yield s3.call("POST", key, uploads="")
     yield s3.put(key, b"new")
     yield s3.copy("site/releases/5/index.html", key)
     yield s3.post("site", {"key": key.removeprefix("site/")})
@@ -144,7 +129,7 @@ def test_no_new_key_hides_a_symlink(make_cluster, n_nodes, mode):
     for link in "site/current", "site/twin", "top":
         for below in "new.html", "a/b/new.html", "", "a/", "/x":
             key = f"{link}/{below}"
-            for write in put, append, copy, *[move] * (not key.endswith("/")):
+            for write in put, append, *[copy, move] * (not key.endswith("/")):
                 assert f"the key '{link}'" in refusal(write(cluster, key, b"new"))
     for key in "site/current/new.html", "site/current/a/b/new.html", "site/current/":
         for answer in s3_uploads(cluster.s3(), key):
@@ -153,6 +138,15 @@ def test_no_new_key_hides_a_symlink(make_cluster, n_nodes, mode):
 
     assert listed(cluster).keys() == before | {"source"}
     assert (cluster.mount("other").path / "site/current/index.html").read_text() == "page"
+
+
+def test_an_upload_is_refused_if_a_symlink_has_come_into_its_way(cluster, site):
+    s3, key = cluster.s3(), "site/later/new.html"
+    upload = s3.begin_upload(key)
+    s3.store(key, b"new", uploadId=upload, partNumber=1)
+    (site / "later").symlink_to("releases/5")
+    time.sleep(1)  # for as long, a node may miss a new link
+    fails(s3.complete(key, upload, {1: md5_etag(b"new")}), 409, "SymlinkConflict")
 
 
 def test_a_key_below_anything_else_is_stored(cluster, site):

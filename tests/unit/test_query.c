@@ -24,7 +24,7 @@ void *__wrap_realloc(void *p, size_t size)
 /* Parses a query that may have the parameters a and bb. */
 static int parse(const char *query, struct query_param p[2], struct err *err)
 {
-    p[0] = (struct query_param){.name = "a"};
+    p[0] = (struct query_param){.name = "a", .plus = PLUS_LITERAL};
     p[1] = (struct query_param){.name = "bb"};
     return query_parse(span_str(query), p, 2, err);
 }
@@ -35,7 +35,7 @@ static void assert_value(const struct query_param *p, const char *want, size_t l
     assert_true(span_eq(buf_span(&p->value), span_of(want, len)));
 }
 
-static void values_are_decoded_once_and_a_plus_is_a_plus(void **state)
+static void values_are_decoded_once_and_a_plus_may_be_a_plus(void **state)
 {
     struct query_param p[2];
     struct err err;
@@ -44,6 +44,8 @@ static void values_are_decoded_once_and_a_plus_is_a_plus(void **state)
     assert_int_equal(parse("a=x%2525+y%26&bb=%ff/=", p, &err), 0);
     assert_value(&p[0], "x%25+y&", 7);
     assert_value(&p[1], "\xff/=", 3);
+    query_fini(p, 2);
+    assert_int_equal(parse("bb=x+y", p, &err), -EINVAL);
     query_fini(p, 2);
 }
 
@@ -198,7 +200,7 @@ static void what_is_no_base64_leaves_the_buffer_as_it_was(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(values_are_decoded_once_and_a_plus_is_a_plus),
+        cmocka_unit_test(values_are_decoded_once_and_a_plus_may_be_a_plus),
         cmocka_unit_test(a_name_alone_and_an_empty_value_are_given_and_empty),
         cmocka_unit_test(a_bad_query_is_refused_with_the_reason),
         cmocka_unit_test(a_value_may_be_as_long_as_a_key_or_as_its_parameter_allows),

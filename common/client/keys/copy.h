@@ -9,13 +9,10 @@ struct key_copy_args {
     uint64_t offset, length; /* the part of the source; READ_ALL: up to its end */
     /*
      * An edit_fn for `to` that also checks the source, which is live. *next starts out as for any
-     * edit, but without an expiry. The client supplies the value.
-     *
-     * bytes: the source's value, or NULL if that was not read. If the source is another key, and
-     * has at most INLINE_VALUE_MAX bytes, return COPY_NEEDS_BYTES to be called again with them.
+     * edit, but without an expiry. The client supplies the value and the ceilings.
      */
-    int (*edit)(void *ctx, const struct record *source, const struct span *bytes,
-                const struct record *target, struct draft *next);
+    int (*edit)(void *ctx, const struct record *source, const struct record *target,
+                struct draft *next);
     void *ctx;
     const struct scope *scope; /* as in read_args */
     uint32_t timeout_ms;       /* of each read and write; 0: the client's */

@@ -1,10 +1,11 @@
-/* move_key.c - a READ of the source, the directories above the target, and then the rename. */
+/* move_key.c - READs of the source and its directories, the target's, and then the rename. */
 #include "common/client/keys/move_key.h"
 
 #include "common/client/names/inherit.h"
+#include "common/client/names/ceilings.h"
 #include "common/client/register/write.h"
 
-enum phase { PHASE_READ, PHASE_DIRECTORIES, PHASE_RENAME, PHASE_DONE };
+enum phase { PHASE_CEILINGS, PHASE_READ, PHASE_LIMIT, PHASE_DIRECTORIES, PHASE_RENAME, PHASE_DONE };
 
 struct moving {
     struct job job;
@@ -13,6 +14,7 @@ struct moving {
     void *arg;
 
     enum phase phase;
+    struct buf ceilings;
     struct record_copy dir;
     struct write_result res;
 };
@@ -26,12 +28,22 @@ static bool would_create(const struct rename_args *a, const struct record *sourc
            a->edit(a->ctx, source, &(struct record){0}, &next) == 0;
 }
 
+static void on_ceilings_read(void *arg, int err, const struct err *why)
+{
+    struct moving *m = arg;
+    bool is_plain =
+        m->ceilings.len == 0 && inherit_is_needless(m->args->inherits, m->args->rename.to);
+
+    m->phase = is_plain ? PHASE_RENAME : PHASE_READ;
+    job_resume(m, err, why);
+}
+
 static void on_read(void *arg, struct read_result *res)
 {
     struct moving *m = arg;
     bool creates = res->err == 0 && would_create(&m->args->rename, &res->rec.rec);
 
-    m->phase = creates ? PHASE_DIRECTORIES : PHASE_RENAME;
+    m->phase = !creates ? PHASE_RENAME : m->ceilings.len > 0 ? PHASE_LIMIT : PHASE_DIRECTORIES;
     job_resume(m, res->err, &res->why);
 }
 
@@ -39,7 +51,7 @@ static void on_directories(void *arg, int err, const struct err *why)
 {
     struct moving *m = arg;
 
-    m->phase = PHASE_RENAME;
+    m->phase = m->phase == PHASE_LIMIT ? PHASE_DIRECTORIES : PHASE_RENAME;
     job_resume(m, err, why);
 }
 
@@ -57,8 +69,13 @@ static void moving_step(struct job *job)
     struct moving *m = (struct moving *)job;
     const struct rename_args *a = &m->args->rename;
     const struct read_args read = {.key = a->from, .scope = a->scope, .as_keys = true};
+    const struct ceilings_args ceilings = {a->from, a->to, &m->ceilings};
 
-    if (m->phase == PHASE_READ) {
+    if (m->phase == PHASE_CEILINGS) {
+        job_await(job, ceilings_read_dirs(job->op.c, &ceilings, on_ceilings_read, m));
+    } else if (m->phase == PHASE_LIMIT) {
+        job_await(job, ceilings_make_dirs(&job->op, &m->ceilings, on_directories, m));
+    } else if (m->phase == PHASE_READ) {
         job_await(job, client_read(job->op.c, &read, on_read, m));
     } else if (m->phase == PHASE_DIRECTORIES) {
         job_await(job, inherit_find(&job->op, m->args->inherits, &m->dir, on_directories, m));
@@ -80,6 +97,7 @@ static void moving_finish(struct job *job, int err)
     m->done(m->arg, &m->res);
     write_result_fini(&m->res);
     record_copy_fini(&m->dir);
+    buf_fini(&m->ceilings);
 }
 
 struct op *client_move_key(struct client *c, const struct move_key_args *args, write_done_fn *done,
@@ -87,11 +105,8 @@ struct op *client_move_key(struct client *c, const struct move_key_args *args, w
 {
     static const struct job_type type = {sizeof(struct moving), OP_OF_NODE, moving_step,
                                          moving_finish};
-    struct moving *m;
+    struct moving *m = job_new(&type, c, args->rename.to, 0);
 
-    if (inherit_is_needless(args->inherits, args->rename.to))
-        return client_rename(c, &args->rename, done, arg);
-    m = job_new(&type, c, args->rename.to, 0);
     if (m == NULL)
         return NULL;
     m->args = args;

@@ -10,8 +10,8 @@ struct move_key_args {
 };
 /*
  * client_rename(), after making the target's missing directories where they would inherit
- * something (inherit.h). The file keeps its own rights. Borrows args until done(). A further error
- * is HIDES_SYMLINK.
+ * something (inherit.h), or the source's have rights (ceilings.h). The file keeps its own. Borrows
+ * args until done(). A further error is HIDES_SYMLINK.
  */
 struct op *client_move_key(struct client *c, const struct move_key_args *args, write_done_fn *done,
                            void *arg);

@@ -12,8 +12,8 @@
 #include "common/base/private_errors.h"
 #include "common/client/names/known_dirs.h"
 #include "common/client/round/job.h"
-#include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/marker.h"
+#include "common/proto/attrs/rights.h"
 #include "common/proto/key_class.h"
 
 #define USUAL_UMASK 022U
@@ -32,7 +32,7 @@ enum phase {
 struct search {
     struct job job;
     struct inheritance *in;
-    struct record_copy *found;
+    struct record_copy *found; /* NULL: it only looks for a symlink */
 
     enum phase phase;
     uint64_t generation;
@@ -42,21 +42,39 @@ struct search {
     struct buf attrs; /* of a new marker */
 };
 
-int inherit_apply(const struct record *dir, struct span key, struct record *rec, struct buf *attrs)
+int inherit_apply(const struct record *dir, struct span key, const struct buf *ceilings,
+                  unsigned level, struct record *rec, struct buf *attrs)
 {
-    uint32_t mode = key_is_marker(key) ? S_IFDIR | ACCESSPERMS : S_IFREG | DEFFILEMODE;
-    int err;
+    const struct creation creation = {
+        .dir = dir,
+        .mode = key_is_marker(key) ? S_IFDIR | ACCESSPERMS : S_IFREG | DEFFILEMODE,
+        .umask = USUAL_UMASK,
+        .ceilings = ceilings != NULL ? buf_span(ceilings) : (struct span){0},
+        .level = level,
+    };
+    int err = ceilings != NULL ? ceilings->err : 0;
 
     buf_clear(attrs);
-    err = acl_inherit(attrs, dir->attrs, USUAL_UMASK, &mode);
+    if (err == 0)
+        err = rights_of_new_key(&creation, rec, attrs);
     buf_add_span(attrs, rec->attrs);
     if (err == -ENOSPC || attrs->len > ATTRS_LEN_MAX)
         return -E2BIG;
-    rec->mode = mode | (key_is_marker(key) ? dir->mode & S_ISGID : 0);
-    rec->uid = dir->uid;
-    rec->gid = dir->gid;
     rec->attrs = buf_span(attrs);
-    return attrs->err;
+    return err < 0 ? err : attrs->err;
+}
+
+bool inherit_is_link(const struct record *rec)
+{
+    return record_is_live(rec) && S_ISLNK(rec->mode);
+}
+
+int inherit_refuse_link(struct span dir, struct err *why)
+{
+    return err_set(why, HIDES_SYMLINK,
+                   "the key would hide a symlink. Write below the link's target, or first delete "
+                   "the key '%.*s'",
+                   (int)dir.len - 1, (const char *)dir.data);
 }
 
 /* True if the key is the marker of a directory that a mount can show. */
@@ -82,7 +100,8 @@ bool inherit_is_unmarked(struct inheritance *in, struct span dir)
 
 static void end_plain(struct search *s)
 {
-    record_copy_fini(s->found);
+    if (s->found != NULL)
+        record_copy_fini(s->found);
     s->phase = PHASE_DONE;
 }
 
@@ -104,10 +123,10 @@ static int descend(struct search *s, const struct record *marker)
         end_plain(s);
         return 0;
     }
-    s->phase = s->dir.len == s->last.len ? PHASE_DONE : PHASE_LIST;
+    s->phase = s->found == NULL || s->dir.len == s->last.len ? PHASE_DONE : PHASE_LIST;
     if (s->phase == PHASE_LIST)
         s->dir.len += (size_t)((const uint8_t *)rawmemchr(below, '/') - below) + 1;
-    return record_replace(s->found, marker);
+    return s->found != NULL ? record_replace(s->found, marker) : 0;
 }
 
 /* Call when no directory below s->dir has had a marker. */
@@ -178,7 +197,7 @@ static void on_name_read(void *arg, struct read_result *res)
     struct search *s = arg;
     int err = res->err == -EHOSTDOWN && known_dirs_had(s->in->plain, s->dir) ? 0 : res->err;
 
-    if (res->err == 0 && record_is_live(&res->rec.rec) && S_ISLNK(res->rec.rec.mode))
+    if (res->err == 0 && inherit_is_link(&res->rec.rec))
         s->phase = PHASE_LIST_LINK;
     else if (err == 0)
         climb(s);
@@ -188,14 +207,9 @@ static void on_name_read(void *arg, struct read_result *res)
 static void on_link_listed(void *arg, struct list_result *res)
 {
     struct search *s = arg;
-    struct span link = name_of(s->dir);
 
     if (res->err == 0 && res->n == 0) {
-        err_set(&res->why, HIDES_SYMLINK,
-                "the key would hide a symlink. Write below the link's target, or first delete the "
-                "key '%.*s'",
-                (int)link.len, (const char *)link.data);
-        job_resume(s, HIDES_SYMLINK, &res->why);
+        job_resume(s, inherit_refuse_link(s->dir, &res->why), &res->why);
         return;
     }
     s->has_met_link = true;
@@ -220,7 +234,7 @@ static int edit_marker(void *ctx, const struct record *cur, struct value value, 
     if (record_is_live(cur))
         return -EEXIST;
     next->rec = (struct record){.mtime_ns = now_ns, .ctime_ns = now_ns, .atime_ns = now_ns};
-    return inherit_apply(&s->found->rec, s->dir, &next->rec, &s->attrs);
+    return inherit_apply(&s->found->rec, s->dir, NULL, 0, &next->rec, &s->attrs);
 }
 
 static void on_written(void *arg, struct write_result *res)
@@ -268,23 +282,37 @@ static void search_finish(struct job *job, int err)
     buf_fini(&container_of(job, struct search, job)->attrs);
 }
 
-struct op *inherit_find(struct op *parent, struct inheritance *in, struct record_copy *dir,
-                        op_done_fn *done, void *arg)
-{
-    static const struct job_type type = {sizeof(struct search), OP_OF_NODE, search_step,
-                                         search_finish};
-    struct search *s = job_new(&type, parent->c, buf_span(&parent->key), op_left_ms(parent));
+static const struct job_type search_type = {sizeof(struct search), OP_OF_NODE, search_step,
+                                            search_finish};
 
-    if (s == NULL)
-        return NULL;
-    s->job.op.parent = parent;
+static struct op *begin(struct search *s, struct inheritance *in, op_done_fn *done, void *arg)
+{
     s->job.done = done;
     s->job.arg = arg;
     s->in = in;
-    s->found = dir;
     s->generation = in->generation(in);
     s->dir = buf_span(&s->job.op.key);
     s->last = key_parent(s->dir);
     (is_directory(s->dir) ? check_name : climb)(s);
     return &s->job.op;
+}
+
+struct op *inherit_find(struct op *parent, struct inheritance *in, struct record_copy *dir,
+                        op_done_fn *done, void *arg)
+{
+    struct search *s = job_new(&search_type, parent->c, buf_span(&parent->key), op_left_ms(parent));
+
+    if (s == NULL)
+        return NULL;
+    s->job.op.parent = parent;
+    s->found = dir;
+    return begin(s, in, done, arg);
+}
+
+struct op *inherit_check(struct client *c, struct inheritance *in, struct span key,
+                         op_done_fn *done, void *arg)
+{
+    struct search *s = job_new(&search_type, c, key, 0);
+
+    return s != NULL ? begin(s, in, done, arg) : NULL;
 }

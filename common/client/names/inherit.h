@@ -31,11 +31,18 @@ bool inherit_is_unmarked(struct inheritance *in, struct span dir);
  */
 struct op *inherit_find(struct op *parent, struct inheritance *in, struct record_copy *dir,
                         op_done_fn *done, void *arg);
+/* The same search for this key, which only looks for a symlink, and stores nothing. */
+struct op *inherit_check(struct client *c, struct inheritance *in, struct span key,
+                         op_done_fn *done, void *arg);
 /*
- * Gives a new key the owner and group of that directory, and the mode and ACLs that Linux would.
- * rec->attrs then borrows from *attrs, where the present ones come last. 0, -E2BIG or -ENOMEM.
+ * rights_of_new_key() for a request without a user. rec->attrs then borrows from *attrs, where the
+ * present ones come last. ceilings may be NULL. 0, -E2BIG, -EBADMSG or -ENOMEM.
  */
-int inherit_apply(const struct record *dir, struct span key, struct record *rec, struct buf *attrs);
+int inherit_apply(const struct record *dir, struct span key, const struct buf *ceilings,
+                  unsigned level, struct record *rec, struct buf *attrs);
+bool inherit_is_link(const struct record *rec);
+/* Explains that a key below `dir` would hide the symlink of that name. Returns HIDES_SYMLINK. */
+int inherit_refuse_link(struct span dir, struct err *why);
 /* A register hook that completes a draft that `inherits`. It may fail with -E2BIG or -ENOMEM. */
 int write_inherit(struct write_op *w);
 

@@ -115,3 +115,129 @@ int acl_inherit(struct buf *attrs, struct span dir_attrs, uint32_t umask, uint32
     acl_apply_mode(attrs, *mode);
     return err == 0 && S_ISDIR(asked) ? xattr_set(attrs, ACL_DEFAULT_ATTR, acl) : err;
 }
+
+/* --- comparing rights ------------------------------------------------------------------------- */
+
+/* The owner and the owning group count as named ones. perm is after the mask. */
+struct grant {
+    unsigned tag, perm;
+    uint32_t id;
+};
+
+/* Linux ignores an ACL whose mask is empty. */
+static bool uses_acl(const struct rights *r)
+{
+    return r->acl.len > 0 && (r->mode & S_IRWXG) != 0;
+}
+
+/* The first grant is the owner's, and the last that of the others. */
+static size_t n_grants(const struct rights *r)
+{
+    return uses_acl(r) ? (r->acl.len - HEAD_LEN) / ENTRY_LEN : 3;
+}
+
+static struct grant grant_at(const struct rights *r, size_t i)
+{
+    struct grant g = {ACL_GROUP_OBJ, PERM_BITS, 0};
+
+    if (i == 0)
+        return (struct grant){ACL_USER, r->mode >> 6 & PERM_BITS, r->uid};
+    if (i == n_grants(r) - 1)
+        return (struct grant){ACL_OTHER, r->mode & PERM_BITS, 0};
+    if (uses_acl(r)) {
+        struct cursor c = cursor_of(span_of(r->acl.data + HEAD_LEN + i * ENTRY_LEN, ENTRY_LEN));
+
+        g.tag = cursor_u16(&c);
+        g.perm = cursor_u16(&c);
+        g.id = cursor_u32(&c);
+    }
+    g.perm &= r->mode >> 3;
+    return g.tag == ACL_GROUP_OBJ ? (struct grant){ACL_GROUP, g.perm, r->gid} : g;
+}
+
+static bool names(const struct rights *r, struct grant who)
+{
+    for (size_t i = 0; i < n_grants(r); i++)
+        if (grant_at(r, i).tag == who.tag && grant_at(r, i).id == who.id)
+            return true;
+    return false;
+}
+
+/*
+ * Returns what r permits each user to whom `who` applies, which is a grant of `among`. Their other
+ * groups are not known. r's owner needs no limit, since an owner can change the mode.
+ */
+static unsigned surely_permitted(const struct rights *r, struct grant who,
+                                 const struct rights *among)
+{
+    unsigned as_user = PERM_BITS, as_member = 0, as_stranger = r->mode & PERM_BITS;
+    bool is_member = false;
+
+    if (who.tag == ACL_USER && (who.id == r->uid || who.id == 0))
+        return PERM_BITS;
+    for (size_t i = 1; i < n_grants(r) - 1; i++) {
+        struct grant g = grant_at(r, i);
+        bool is_same = g.tag == who.tag && g.id == who.id;
+
+        if (g.tag == ACL_USER && is_same)
+            return g.perm;
+        if (g.tag == ACL_USER && who.tag != ACL_USER && !names(among, g))
+            as_user &= g.perm;
+        if (g.tag == ACL_GROUP && is_same) {
+            is_member = true;
+            as_member |= g.perm;
+        }
+        if (g.tag == ACL_GROUP && (who.tag != ACL_OTHER || !names(among, g)))
+            as_stranger &= g.perm;
+    }
+    return as_user & (is_member ? as_member : as_stranger);
+}
+
+bool acl_surely_admits(const struct rights *r, uint32_t uid, unsigned wanted)
+{
+    return (surely_permitted(r, (struct grant){ACL_USER, 0, uid}, r) & wanted) == wanted;
+}
+
+bool acl_is_as_closed(const struct rights *dir, const struct rights *other)
+{
+    for (size_t i = 0; i < n_grants(dir); i++) {
+        struct grant g = grant_at(dir, i);
+
+        if (g.tag != ACL_MASK && (i == 0 || (g.perm & ACL_EXECUTE)) &&
+            !(surely_permitted(other, g, dir) & ACL_EXECUTE))
+            return false;
+    }
+    return true;
+}
+
+void acl_limit(struct buf *attrs, struct record *rec, const struct rights *limit,
+               enum acl_limit how)
+{
+    struct rights r = {rec->mode, rec->uid, rec->gid, {0}};
+    unsigned group_class = 0, others = 0;
+
+    if (how == LIMIT_ALL)
+        r.mode &= limit->mode | ~(uint32_t)ACCESSPERMS;
+    (void)xattr_find(buf_span(attrs), ACL_ACCESS_ATTR, &r.acl);
+    for (size_t i = 1; i < n_grants(&r); i++) {
+        struct grant g = grant_at(&r, i);
+        unsigned allowed = surely_permitted(limit, g, &r);
+
+        if (how == LIMIT_SEARCH)
+            allowed = allowed & ACL_EXECUTE ? PERM_BITS : 0;
+        if (g.tag == ACL_OTHER) {
+            others = g.perm & allowed;
+        } else if (g.tag != ACL_MASK) {
+            size_t at = HEAD_LEN + i * ENTRY_LEN + PERM_AT;
+
+            group_class |= g.perm & allowed;
+            if (uses_acl(&r) && (g.perm & ~allowed) != 0)
+                attrs->data[(size_t)(r.acl.data - attrs->data) + at] &= (uint8_t)allowed;
+        }
+    }
+    /* The mask stays unless all is closed: without one, the others' rights would apply to all. */
+    if (uses_acl(&r) && (group_class | others) != 0)
+        group_class = r.mode >> 3 & PERM_BITS;
+    rec->mode = (r.mode & ~(uint32_t)(S_IRWXG | S_IRWXO)) | group_class << 3 | others;
+    acl_apply_mode(attrs, rec->mode);
+}

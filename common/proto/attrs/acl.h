@@ -35,4 +35,22 @@ void acl_apply_mode(struct buf *attrs, uint32_t mode);
  */
 int acl_inherit(struct buf *attrs, struct span dir_attrs, uint32_t umask, uint32_t *mode);
 
+/* Who may do what with a file. The mode stands for the mask and for the others. */
+struct rights {
+    uint32_t mode, uid, gid;
+    struct span acl; /* a valid access ACL, or empty */
+};
+/* True if the user is the owner or root, or has the bits `wanted` whatever their groups are. */
+bool acl_surely_admits(const struct rights *r, uint32_t uid, unsigned wanted);
+/* True if whoever can search the directory can search the other one. */
+bool acl_is_as_closed(const struct rights *dir, const struct rights *other);
+
+enum acl_limit {
+    LIMIT_ALL,    /* nobody keeps a permission that the limit may deny them */
+    LIMIT_SEARCH, /* only those who can search the limit keep any */
+};
+/* Narrows rec->mode, and the access ACL in attrs. The owner stays. */
+void acl_limit(struct buf *attrs, struct record *rec, const struct rights *limit,
+               enum acl_limit how);
+
 #endif

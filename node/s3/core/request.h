@@ -54,6 +54,7 @@ struct s3_call {
         struct read_args read;
         struct write_args write;
         struct list_args list;
+        struct run_args run;
     };
 };
 
@@ -62,7 +63,9 @@ struct s3_object {
     struct preconditions conditions;
     struct buf metadata; /* attributes */
     struct integrity integrity;
-    struct buf parts; /* the table of parts.h; may be empty */
+    struct buf parts;    /* the table of parts.h; may be empty */
+    struct buf source;   /* of a copied part: PART_SOURCE_ATTR */
+    struct buf ceilings; /* of an object with such parts (rights.h) */
     struct patch patch;
     bool replaces_parts;    /* which a quota has counted already */
     struct buf kept, attrs; /* of the latest draft: the file's earlier attributes; all */

@@ -10,7 +10,7 @@ enum s3_code store_take_headers(struct s3_request *rq, struct err *why);
 void store_take_body(struct s3_request *rq);
 /*
  * For an edit: checks the conditions, and drafts all but the value. The metadata is replaced, and
- * the rest follows new_bytes.h, unless next->same_value is set. Errors: -E2BIG, -ENOMEM, and
+ * the rest follows new_bytes.h, or stays if next->same_value is set. Errors: -E2BIG, -ENOMEM, and
  * those of preconditions_write().
  */
 int store_draft(struct s3_request *rq, const struct record *cur, struct draft *next);

@@ -28,6 +28,7 @@
 struct stored_part {
     struct integrity integrity; /* {0}: there is no such part */
     struct pinned *value;
+    struct buf source; /* PART_SOURCE_ATTR; empty: it was uploaded */
 };
 
 struct completion {
@@ -36,6 +37,7 @@ struct completion {
     struct extent *extents;
     struct stage_args stage;
     struct extent joined;
+    uint64_t copied_id; /* of the key's own value, if the parts are copies of it in order; or 0 */
     unsigned n_tries;
 };
 
@@ -49,10 +51,32 @@ static void key_of_part(struct s3_request *rq, size_t i, struct buf *out)
 static int take_part(struct s3_request *rq, size_t i, struct read_result *res)
 {
     struct stored_part *part = &((struct completion *)rq->state)->parts[i];
+    struct span source;
 
-    if (res->err == 0 && integrity_of_record(&res->rec.rec, &part->integrity))
-        part->value = pinned_ref(res->pinned);
-    return res->err;
+    if (res->err < 0 || !integrity_of_record(&res->rec.rec, &part->integrity))
+        return res->err;
+    part->value = pinned_ref(res->pinned);
+    if (xattr_find(res->rec.rec.attrs, PART_SOURCE_ATTR, &source))
+        buf_set(&part->source, source);
+    return part->source.err;
+}
+
+static void take_sources(struct completion *c, struct buf *ceilings)
+{
+    struct span previous = {0};
+    uint64_t offset = 0;
+
+    for (size_t i = 0; i < c->list.n; offset += pinned_size(c->parts[i++].value)) {
+        struct cursor at = cursor_of(buf_span(&c->parts[i].source));
+        uint64_t id = cursor_u64(&at);
+        bool is_in_place = cursor_u64(&at) == offset && (i == 0 || id == c->copied_id);
+        struct span own = cursor_bytes(&at, cursor_left(&at));
+
+        c->copied_id = is_in_place ? id : 0;
+        if (!span_eq(own, previous))
+            buf_add_span(ceilings, own);
+        previous = own;
+    }
 }
 
 static bool is_as_listed(const struct listed_part *listed, const struct integrity *integrity)
@@ -224,8 +248,13 @@ static bool is_unchanged(const struct record *was, const struct record *cur)
 static int edit(void *ctx, const struct record *cur, struct value value, struct draft *next)
 {
     struct s3_request *rq = ctx;
+    uint64_t copied_id = ((struct completion *)rq->state)->copied_id;
 
-    return is_unchanged(&rq->read.rec.rec, cur) ? store_edit(rq, cur, value, next) : -EALREADY;
+    if (!is_unchanged(&rq->read.rec.rec, cur))
+        return -EALREADY;
+    next->same_value = copied_id != 0 && record_is_live(cur) && copied_id == record_value_id(cur) &&
+                       cur->size == rq->object.patch.size;
+    return next->same_value ? store_draft(rq, cur, next) : store_edit(rq, cur, value, next);
 }
 
 static s3_step claim;
@@ -312,6 +341,7 @@ static void check_parts(struct s3_request *rq)
     struct err why;
     enum s3_code code = make_patch(rq->state, &o->patch, &why);
 
+    take_sources(rq->state, &o->ceilings);
     if (code == S3_OK)
         code = check_size(rq, o->patch.size, &why);
     if (code == S3_OK)
@@ -396,8 +426,10 @@ static void fini(void *state)
 {
     struct completion *c = state;
 
-    for (size_t i = 0; c->parts != NULL && i < c->list.n; i++)
+    for (size_t i = 0; c->parts != NULL && i < c->list.n; i++) {
         pinned_unref(c->parts[i].value);
+        buf_fini(&c->parts[i].source);
+    }
     pinned_unref(c->joined.source);
     free(c->parts);
     free(c->extents);

@@ -35,15 +35,14 @@ static enum s3_code check(struct s3_request *rq, struct err *why)
     return store_take_headers(rq, why);
 }
 
-static int edit(void *ctx, const struct record *source, const struct span *bytes,
-                const struct record *target, struct draft *next)
+static int edit(void *ctx, const struct record *source, const struct record *target,
+                struct draft *next)
 {
     struct s3_request *rq = ctx;
     const struct copy *c = rq->state;
     struct s3_object *o = &rq->object;
     int err = source_check(&c->source, source);
 
-    (void)bytes;
     if (err < 0)
         return err;
     if (c->checksum == ALGORITHM_NONE)

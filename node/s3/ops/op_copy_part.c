@@ -1,6 +1,9 @@
 /* op_copy_part.c - UploadPartCopy: reads the range for its digests, but shares its blocks. */
 #include <inttypes.h>
 
+#include "common/client/names/ceilings.h"
+#include "common/proto/attrs/marker.h"
+#include "common/proto/attrs/rights.h"
 #include "node/http/conditions.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/core/multipart.h"
@@ -47,6 +50,27 @@ static void write_part(struct s3_request *rq)
 
 static void hash_range(struct s3_request *rq)
 {
+    struct part_copy *c = rq->state;
+
+    source_hash(&c->source, rq, c->extent.source_offset, c->extent.length,
+                rq->multipart.integrity.checksum.algorithm, write_part);
+}
+
+/* The source may be gone when the upload is completed, so the part keeps its rights. */
+static struct op *describe_source(struct client *client, void *ctx, op_done_fn *done, void *arg)
+{
+    struct s3_request *rq = ctx;
+    const struct part_copy *c = rq->state;
+    const struct ceilings_args args = {c->source.name.key, rq->name.key, &rq->object.source};
+
+    buf_u64(args.ceilings, span_eq(args.from, args.to) ? record_value_id(&rq->read.rec.rec) : 0);
+    buf_u64(args.ceilings, c->extent.source_offset);
+    ceilings_add_source(args.ceilings, &rq->read.rec.rec, key_is_marker(args.to));
+    return ceilings_read_dirs(client, &args, done, arg);
+}
+
+static void take_range(struct s3_request *rq)
+{
     const struct record *rec = &rq->read.rec.rec;
     struct part_copy *c = rq->state;
     struct extent *e = &c->extent;
@@ -59,14 +83,13 @@ static void hash_range(struct s3_request *rq)
     } else {
         e->source = rq->read.pinned;
         (void)range_resolve(&c->range, rec->size, &e->source_offset, &e->length);
-        source_hash(&c->source, rq, e->source_offset, e->length,
-                    rq->multipart.integrity.checksum.algorithm, write_part);
+        s3_run(rq, describe_source, hash_range);
     }
 }
 
 static void read_source(struct s3_request *rq)
 {
-    s3_read(rq, ((struct part_copy *)rq->state)->source.name.key, WANTS_SNAPSHOT, hash_range);
+    s3_read(rq, ((struct part_copy *)rq->state)->source.name.key, WANTS_SNAPSHOT, take_range);
 }
 
 static void run(struct s3_request *rq)

@@ -160,14 +160,21 @@ bool prepare_store(struct tree *t, unsigned place)
 }
 
 void note_store(struct tree *t, unsigned place, struct contents bytes,
-                const struct attributes *metadata)
+                const struct attributes *metadata, const struct attributes *source)
 {
     struct item *it = item_at(t, place);
 
-    if (it == NULL)
-        set_name(t, place, it = item_new(t, S_IFREG, bytes));
-    else
+    if (it == NULL) {
+        it = item_new(t, S_IFREG, bytes);
+        if (source != NULL) {
+            it->attrs->attrs.mode = source->mode;
+            it->attrs->attrs.uid = source->uid;
+            it->attrs->attrs.gid = source->gid;
+        }
+        set_name(t, place, it);
+    } else {
         replace_data(t, it, party_of(t), bytes);
+    }
     if (metadata != NULL)
         memcpy(change_attrs(t, it, party_of(t))->xattrs, metadata->xattrs,
                N_USER_XATTRS * sizeof(metadata->xattrs[0]));
@@ -222,36 +229,14 @@ static unsigned draw_source(struct tree *t)
     return item_at(t, from) != NULL && prepare_store(t, from) ? from : NOWHERE;
 }
 
-/* Contents have no newline, but their holes are NULs. */
-static bool can_be_target(struct contents value)
-{
-    struct buf bytes = contents_bytes(value);
-    bool can =
-        value.size > 0 && value.size < PATH_MAX && strlen((const char *)bytes.data) == value.size;
-
-    buf_fini(&bytes);
-    return can;
-}
-
 static void write_special(struct tree *t, unsigned place, unsigned from)
 {
-    struct item *it = item_at(t, place);
-    struct contents value =
-        contents_new(chance(300) ? PATH_MAX - draw_between(0, 1) : draw_scale(1, 2 * PATH_MAX) - 1);
-    bool is_append = from == NOWHERE && chance(250), retargets;
-    int err;
+    struct key key = key_at(t, place);
+    struct contents value = contents_new(draw_scale(1, 2 * PATH_MAX) - 1);
+    int err = from != NOWHERE ? send_transfer(t, "copy", from, key.text)
+                              : send_value(t, VIA_HTTP, chance(250), key.text, value);
 
-    if (from != NOWHERE)
-        value = item_at(t, from)->data->bytes;
-    else if (chance(150))
-        value = contents_slice(value, 0, value.size + 1);
-    retargets = it->type == S_IFLNK && !is_append && can_be_target(value);
-    err = from != NOWHERE ? send_transfer(t, "copy", from, key_at(t, place).text)
-                          : send_value(t, VIA_HTTP, is_append, key_at(t, place).text, value);
-    if (!takes_effect(t, err, retargets ? 0 : -ENXIO))
-        return;
-    note_store(t, place, value, NULL);
-    vt_sleep(CACHE_LAG_US); /* the check of readlink knows only the newest target */
+    (void)takes_effect(t, err, -ENXIO);
 }
 
 static void write_below_link(struct tree *t, unsigned place, unsigned from)
@@ -314,7 +299,7 @@ static void put_file(struct tree *t)
         note_durable(t, change_data(t, it, party_of(t),
                                     contents_write(it->data->bytes, it->data->bytes.size, data)));
     else
-        note_store(t, place, data, via == VIA_S3 ? &metadata : NULL);
+        note_store(t, place, data, via == VIA_S3 ? &metadata : NULL, NULL);
 }
 
 void op_put(struct tree *t)
@@ -372,7 +357,8 @@ void op_copy(struct tree *t)
                       : (struct http_call){"POST", key.text, query.text, .headers = c.header.text});
     buf_fini(&headers);
     if (passes(t, &c, err))
-        note_store(t, to, source->data->bytes, via == VIA_S3 ? &(struct attributes){0} : NULL);
+        note_store(t, to, source->data->bytes, via == VIA_S3 ? &(struct attributes){0} : NULL,
+                   &source->attrs->attrs);
 }
 
 void op_move(struct tree *t)

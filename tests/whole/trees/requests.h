@@ -21,8 +21,11 @@ struct span take_element(struct span *xml, const char *name);
 
 /* True if the client may store a value at the place, and the model knows the result. */
 bool prepare_store(struct tree *t, unsigned place);
-/* metadata: what replaces the user.* attributes; NULL: they stay. */
+/*
+ * metadata: what replaces the user.* attributes; NULL: they stay. source: of the file that a new
+ * one is a copy of; may be NULL.
+ */
 void note_store(struct tree *t, unsigned place, struct contents bytes,
-                const struct attributes *metadata);
+                const struct attributes *metadata, const struct attributes *source);
 
 #endif

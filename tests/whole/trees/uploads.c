@@ -13,6 +13,7 @@ struct upload {
     struct part {
         struct contents bytes;
         struct key etag;
+        const struct attributes *source; /* of the file that it was copied from; may be NULL */
     } parts[PARTS_MAX];
 };
 
@@ -80,6 +81,7 @@ static bool send_part(struct tree *t, unsigned i)
     struct buf bytes;
     int err;
 
+    part->source = NULL;
     part->bytes = contents_new(huge_len > 0 ? huge_len : draw_len(t));
     bytes = contents_bytes(part->bytes);
     err = send_for_upload(t, i + 1, (struct http_call){"PUT", .body = buf_span(&bytes)});
@@ -99,8 +101,8 @@ static bool copy_part(struct tree *t, unsigned i, unsigned from)
     if (!has_result(
             t, send_for_upload(t, i + 1, (struct http_call){"PUT", .headers = headers.text}), 0))
         return false;
-    t->upload->parts[i] =
-        (struct part){contents_slice(source, first, last - first + 1), element_of(t, "ETag")};
+    t->upload->parts[i] = (struct part){contents_slice(source, first, last - first + 1),
+                                        element_of(t, "ETag"), &item_at(t, from)->attrs->attrs};
     return true;
 }
 
@@ -110,14 +112,32 @@ static bool may_grow(const struct upload *u)
            (u->n_parts < PARTS_MAX && u->parts[u->n_parts - 1].bytes.size >= PART_LEN_MIN);
 }
 
+static const struct attributes *source_of(const struct upload *u)
+{
+    for (unsigned i = 0; i < u->n_parts; i++)
+        if (u->parts[i].source != NULL)
+            return u->parts[i].source;
+    return NULL;
+}
+
+/* The model has neither the rights of a mix of files, nor a copy of a file onto itself. */
+static bool may_copy(struct tree *t, unsigned from)
+{
+    const struct attributes *first = source_of(t->upload), *a = &item_at(t, from)->attrs->attrs;
+
+    return from != t->upload->place &&
+           (first == NULL ||
+            (first->mode == a->mode && first->uid == a->uid && first->gid == a->gid));
+}
+
 /* Replaces the last part if that is too short to have a successor. */
 static void add_part(struct tree *t)
 {
     unsigned from = draw_place(t, FOR_FILE | TAKEN);
     const struct item *source = item_at(t, from);
     struct upload *u = t->upload;
-    bool copies =
-        chance(350) && source != NULL && source->data->bytes.size > 0 && prepare_store(t, from);
+    bool copies = chance(350) && source != NULL && source->data->bytes.size > 0 &&
+                  prepare_store(t, from) && may_copy(t, from);
 
     u->n_parts += may_grow(u);
     if (!(copies ? copy_part(t, u->n_parts - 1, from) : send_part(t, u->n_parts - 1)))
@@ -164,7 +184,7 @@ static void complete(struct tree *t)
         all = contents_write(all, all.size, u->parts[i].bytes);
     if (!takes_effect(t, send_completion(t), 0))
         return;
-    note_store(t, u->place, all, &(struct attributes){0});
+    note_store(t, u->place, all, &(struct attributes){0}, source_of(u));
     if (t->state == TREE_ACTIVE && chance(200)) /* it is safe to repeat */
         (void)takes_effect(t, send_completion(t), 0);
 }
