@@ -10,7 +10,7 @@ const READING_MS = 600;
 
 /**
  * A dialog may open under a finger or a key that is about to press again. So it takes no answer
- * until it has been on the screen for a moment without a press, or until the user types in it.
+ * until it has been on the screen for a moment without a press, or the user types or tabs in it.
  * @param {HTMLDialogElement} dialog
  */
 function awaitReading(dialog) {
@@ -25,6 +25,7 @@ function awaitReading(dialog) {
   requestAnimationFrame(wait); // which a hidden tab postpones
   dialog.addEventListener("input", accept);
   dialog.addEventListener("keydown", (event) => {
+    if (event.key === "Tab") accept();
     if (event.repeat && event.key === "Enter") swallow(event);
   });
   dialog.addEventListener("click", (event) => {

@@ -134,7 +134,6 @@ def test_changes_keep_the_place_in_a_long_folder(page, cluster, tmp_path):
     top = pytest.approx(top_of("540"), abs=2)
     page.press(ENTER)
     page.expect("dialog h2", ["Delete 540?"])
-    page.centre("Cancel")
     page.press(TAB + ENTER)
     page.expect("#keys-note", ["599 items"])
     assert (page.eval("document.activeElement.ariaLabel"), top_of("541")) == ("Delete 541", top)
