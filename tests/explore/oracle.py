@@ -110,17 +110,17 @@ class Oracle:
     # A copy's rights are modelled where one original decides them. tests/s3/test_copy_rights.py has the mixes.
 
     def missing_parents(self, key):
-        return [name for name in parents(key) if name not in self.entries]
+        return [name for name in parents(key)[:-1] if name not in self.entries]
 
     def heir_of(self, key):
         """Returns the existing directory from which a new key inherits, or None."""
-        nearest = self.entries[parents(key)[len(self.missing_parents(key))]]
+        nearest = tree.peek(self.place(parents(key)[len(self.missing_parents(key))]))
         return nearest if nearest.hands_down else None
 
     def originals(self, source, key):
         """Returns the source's directories, the nearest first, up to the one that also has the key."""
         own = [name for name in parents(source) if name not in parents(key)]
-        return [self.entries[name] for name in own or parents(source)[:1]]
+        return [tree.peek(self.place(name)) for name in own or parents(source)[:1]]
 
     def foresees_parents(self, source, key):
         missing, originals = self.missing_parents(key), self.originals(source, key)
