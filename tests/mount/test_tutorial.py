@@ -1,13 +1,18 @@
 """test_tutorial.py - runs the console examples of the tutorial and the README, and compares their output."""
+import contextlib
 import os
 import pathlib
 import re
+import shutil
 import socket
 import subprocess
+import tempfile
 
 import pytest
 
-from kvtest import KVNODE, ROOT, need_fuse
+import platforms
+from host.users import ALICE, as_file_user
+from kvtest import KVNODE, ROOT, need_fuse, request
 from ports import free_ports
 
 S3_PORT_OFFSET = 50  # instead of the quick start's 1000, to stay within the reserved ports
@@ -20,6 +25,7 @@ class Checkout:
 
     def __init__(self, path):
         self.path, self.base = path, free_ports()
+        self.prefix = []  # words to put before each shell
         (path / "build").mkdir(parents=True)
         for folder in "ctl", "fs", "node":
             (path / "build" / folder).symlink_to(pathlib.Path(KVNODE).resolve().parents[1] / folder)
@@ -29,14 +35,26 @@ class Checkout:
         (path / "quickstart.sh").write_text(self.read("quickstart.sh").replace("+ 1000", f"+ {S3_PORT_OFFSET}"))
         (path / "quickstart.sh").chmod(0o755)
 
+    def give_to(self, uid):
+        """That user may be unable to reach the build."""
+        for program in PROGRAMS.split():
+            source = (copy := self.path / "build" / program).resolve()
+            copy.parent.unlink()
+            copy.parent.mkdir()
+            shutil.copy(source, copy)
+        subprocess.run(["chown", "-R", f"{uid}:{uid}", self.path], check=True)
+        self.prefix = ["setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups", "--reset-env",
+                       "env", "LC_ALL=C"]
+
     def read(self, name):
         """Returns a file of the repository, with the ports 808N and 908N replaced."""
         return re.sub(r":([89])08(\d)", lambda m: f":{self.base + int(m[2]) + S3_PORT_OFFSET * (m[1] == '9')}",
                       (ROOT / name).read_text())
 
     def shell(self, script):
-        done = subprocess.run(["bash", "-c", script], cwd=self.path, env={**os.environ, "LC_ALL": "C"}, text=True,
-                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=180)
+        done = subprocess.run([*self.prefix, "bash", "-c", script], cwd=self.path, env={**os.environ, "LC_ALL": "C"},
+                              text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                              timeout=180)
         assert done.returncode == 0, done.stdout
         return done.stdout
 
@@ -66,6 +84,23 @@ def checkout(tmp_path):
 
 def test_the_tutorial_works_and_ends_with_a_healthy_cluster(checkout):
     assert "No problems found." in checkout.follow("docs/guide/tutorial.md")
+
+
+@pytest.mark.root
+def test_the_tutorial_works_for_another_user_and_serves_no_third():
+    need_fuse()
+    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
+        os.chmod(directory, 0o755)
+        if platforms.NAME != "user":
+            platforms.open_fuse_to_users()
+            stack.callback(subprocess.run, ["umount", "-l", "/dev/fuse", "/etc/fuse.conf"], check=True)
+        checkout = Checkout(pathlib.Path(directory, "kvfs"))
+        checkout.give_to(platforms.MOUNT_USER)
+        stack.callback(checkout.shell, "fusermount3 -quz data/mnt2; ./quickstart.sh stop")
+        assert "No problems found." in checkout.follow("docs/guide/tutorial.md")
+        assert checkout.follow("README.md").split() == ["hello"]
+        with as_file_user(ALICE):
+            assert request(checkout.base + 2, "GET", "/kv/greeting").status == 403
 
 
 def test_the_quick_start_prints_what_the_readme_shows(checkout):
