@@ -370,7 +370,8 @@ def late_acknowledgements(claim, m, n, wire):
         eq((n / "spool/log").read_bytes(), b"nm")
 
 
-with Claims() as t, Cluster(base_port=PORT, fsync="never") as c, Proxy(c, PROXY_PORT) as proxy:
+# The proxy connects as whichever user a test acts as.
+with Claims() as t, Cluster(base_port=PORT, fsync="never", args=["--open"]) as c, Proxy(c, PROXY_PORT) as proxy:
     need_root()
     os.umask(0o022)
     c.dir.chmod(0o755)

@@ -180,7 +180,7 @@ def files_below(path):
     return {str(p.relative_to(path)): p.stat().st_nlink for p in path.rglob("*") if p.is_file()}
 
 
-with Claims() as t, Cluster(fsync="never") as c:
+with Claims() as t, Cluster(fsync="never", args=["--open"]) as c:  # ALICE lists keys too
     need_root()
     os.umask(0o022)
     os.chmod(c.dir, 0o755)
