@@ -920,6 +920,8 @@ static void a_redis_that_does_not_keep_the_promise_is_refused(void **state)
     redis_do(f, "CONFIG", "SET", "appendfsync", "always");
     redis_do(f, "CONFIG", "SET", "no-appendfsync-on-rewrite", "yes");
     refused(f, -EINVAL, "no-appendfsync-on-rewrite");
+    f->mode = STORE_FSYNC_EVERYSEC;
+    refused(f, -EINVAL, "no-appendfsync-on-rewrite");
     redis_do(f, "CONFIG", "SET", "no-appendfsync-on-rewrite", "no");
     redis_do(f, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru");
     refused(f, -EINVAL, "noeviction");

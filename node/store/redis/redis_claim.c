@@ -5,9 +5,11 @@
 #include "node/store/redis/redis_claim.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <poll.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,7 +18,6 @@
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
-#include "node/store/redis/redis_info.h"
 #include "node/store/redis/redis_note.h"
 
 #define LOOK_MS 250 /* between two looks whether another process shows itself */
@@ -47,13 +48,62 @@ struct redis_claim {
     uint64_t n_keys, number;
     struct redis_memory memory;
     bool logs; /* Redis had a whole log, and was not seen without one since */
+    struct redis_disk disk;
+    pthread_mutex_t note_lock; /* guards these: */
+    struct redis_note note;    /* as DIR/redis has it, once note_fd is open */
+    int note_fd, note_err;
+    _Atomic uint64_t noted_seq; /* spares readers the lock */
 };
 
-static int note_own(const struct redis_claim *c, enum redis_note_state state, uint64_t seq)
-{
-    struct redis_note n = {state, c->store, c->life, c->token, seq};
+/* --- the note ------------------------------------------------------------------------------- */
 
-    return redis_note_write(c->dir, &n);
+static int note_own(struct redis_claim *c, enum redis_note_state state)
+{
+    struct redis_note n;
+    int fd, err;
+
+    pthread_mutex_lock(&c->note_lock);
+    n = (struct redis_note){state, c->store, c->life, c->token, c->note.seq};
+    err = redis_note_write(c->dir, &n, &fd);
+    if (err == 0 && c->note_fd >= 0)
+        close(c->note_fd);
+    if (err == 0) {
+        c->note = n;
+        c->note_fd = fd;
+    }
+    pthread_mutex_unlock(&c->note_lock);
+    return err;
+}
+
+void redis_claim_on_seq(void *arg, uint64_t seq)
+{
+    struct redis_claim *c = arg;
+
+    if (seq <= c->noted_seq)
+        return;
+    pthread_mutex_lock(&c->note_lock);
+    if (seq > c->note.seq) {
+        c->note.seq = seq;
+        c->note_err = redis_note_advance(c->note_fd, &c->note);
+        c->noted_seq = seq;
+    }
+    pthread_mutex_unlock(&c->note_lock);
+}
+
+/* On a full copy-on-write disk the note lags, which must not keep the node from deleting. */
+int redis_claim_sync(struct redis_claim *c)
+{
+    int fd, err;
+
+    pthread_mutex_lock(&c->note_lock);
+    fd = fcntl(c->note_fd, F_DUPFD_CLOEXEC, 0); /* so that writers need not wait for the disk */
+    err = fd < 0 ? 0 : c->note_err;
+    pthread_mutex_unlock(&c->note_lock);
+    if (fd >= 0 && fdatasync(fd) < 0)
+        err = -errno;
+    if (fd >= 0)
+        close(fd);
+    return err == -ENOSPC ? 0 : err;
 }
 
 /* --- who uses it ---------------------------------------------------------------------------- */
@@ -168,10 +218,10 @@ static bool may_have_lost(const struct owner *o, const struct redis_info *s,
     if (n->state != REDIS_NOTE_NONE) {
         if (n->state == REDIS_NOTE_LOST || n->store != o->store || n->life > o->life)
             return true;
-        if (n->life == o->life && n->token != o->token)
+        if ((n->life == o->life && n->token != o->token) || o->seq < n->seq)
             return true;
         if (n->state == REDIS_NOTE_CLOSED && n->token == o->token)
-            return o->seq < n->seq;
+            return false;
     }
     if (strcmp(o->fsync, "always") == 0)
         return false;
@@ -211,6 +261,7 @@ static void note_begun(struct redis_claim *c, const struct redis_reply *r, uint6
     c->number = number;
     c->memory = s->memory;
     pthread_mutex_unlock(&c->lock);
+    (void)redis_disk_note(&c->disk, s);
     *seq = told > 0 ? (uint64_t)told : 0;
 }
 
@@ -300,13 +351,14 @@ static int take_first(struct redis_claim *c, struct redis_link *l, const struct 
     ret = become(c, &o, &n);
     /* From here on the next start must not trust it either, whatever ends this process. */
     if (ret == 0 && c->distrusted)
-        ret = note_own(c, REDIS_NOTE_LOST, 0);
+        ret = note_own(c, REDIS_NOTE_LOST);
     if (ret < 0)
         return err_set(err, ret, "%s/redis: %s", c->dir, strerror(-ret));
     (void)snprintf(session, REDIS_SESSION_LEN, "%016" PRIx64 ":%" PRIu64, c->token, number);
     ret = take(c, l, &o, s, number, seq, session, err);
     if (ret == 0 && !c->distrusted) {
-        ret = note_own(c, REDIS_NOTE_OPEN, 0);
+        c->note.seq = *seq; /* no other thread runs yet */
+        ret = note_own(c, REDIS_NOTE_OPEN);
         if (ret < 0)
             return err_set(err, ret, "%s/redis: %s", c->dir, strerror(-ret));
     }
@@ -344,7 +396,7 @@ static int ended(struct redis_claim *c, const struct redis_reply *r, struct err 
     c->taken_over = redis_reply_is_error(r, "KVFSTAKEN");
     if (c->taken_over)
         return err_set(err, -EBADMSG, "another kvnode has taken over what this node keeps in it");
-    ret = note_own(c, REDIS_NOTE_LOST, 0);
+    ret = note_own(c, REDIS_NOTE_LOST);
     if (ret < 0)
         log_event(EVENT_REDIS_LOSS_NOT_NOTED, "error=%s", log_text(strerror(-ret)));
     return err_set(err, -EBADMSG, "it has lost what it had acknowledged: %.*s",
@@ -464,6 +516,22 @@ struct redis_memory redis_claim_memory(struct redis_claim *c)
     return m;
 }
 
+struct redis_disk *redis_claim_disk(struct redis_claim *c)
+{
+    return &c->disk;
+}
+
+/* Redis rewrites its log only when that has grown, which it cannot on a full disk. */
+static int ask_for_rewrite(struct redis_link *l, struct err *err)
+{
+    struct redis_reply *r = NULL;
+    int ret = redis_link_add_text(l, "BGREWRITEAOF", NULL);
+
+    ret = ret < 0 ? err_set(err, ret, "no memory") : redis_link_next(l, &r, err);
+    redis_reply_free(r); /* after a refusal the node stays full, which its status shows */
+    return ret;
+}
+
 int redis_claim_look(struct redis_claim *c, struct redis_link *l, struct err *err)
 {
     bool told = true; /* it was logged when the session began */
@@ -476,15 +544,17 @@ int redis_claim_look(struct redis_claim *c, struct redis_link *l, struct err *er
     pthread_mutex_lock(&c->lock);
     c->memory = s.memory;
     pthread_mutex_unlock(&c->lock);
-    return redis_info_check(&s, c->mode, &told, err);
+    if (redis_disk_note(&c->disk, &s))
+        ret = ask_for_rewrite(l, err);
+    return ret < 0 ? ret : redis_info_check(&s, c->mode, &told, err);
 }
 
 int redis_claim_trust(struct redis_claim *c)
 {
-    return note_own(c, REDIS_NOTE_OPEN, 0);
+    return note_own(c, REDIS_NOTE_OPEN);
 }
 
-int redis_claim_leave(struct redis_claim *c, uint64_t seq)
+int redis_claim_leave(struct redis_claim *c)
 {
     struct redis_note n = {0};
     int err = redis_note_read(c->dir, &n);
@@ -492,7 +562,7 @@ int redis_claim_leave(struct redis_claim *c, uint64_t seq)
     /* What was condemned meanwhile stays condemned. */
     if (err < 0 || !c->begun || n.state != REDIS_NOTE_OPEN)
         return err;
-    return note_own(c, REDIS_NOTE_CLOSED, seq);
+    return note_own(c, REDIS_NOTE_CLOSED);
 }
 
 int redis_claim_condemn(const char *dir, struct err *err)
@@ -502,7 +572,7 @@ int redis_claim_condemn(const char *dir, struct err *err)
 
     if (ret == 0 && n.state != REDIS_NOTE_NONE) {
         n.state = REDIS_NOTE_LOST;
-        ret = redis_note_write(dir, &n);
+        ret = redis_note_write(dir, &n, NULL);
     }
     return ret < 0 ? err_set(err, ret, "%s/redis: %s", dir, strerror(-ret)) : 0;
 }
@@ -519,7 +589,10 @@ int redis_claim_new(const struct store_redis_opts *opts, const char *dir, const 
     c->mode = opts->mode;
     c->shows_ms = opts->shows_ms != 0 ? opts->shows_ms : SHOWS_MS;
     c->stopped = opts->stopped;
+    c->note_fd = -1;
     pthread_mutex_init(&c->lock, NULL);
+    pthread_mutex_init(&c->note_lock, NULL);
+    redis_disk_init(&c->disk);
     *out = c;
     return 0;
 }
@@ -528,6 +601,10 @@ void redis_claim_free(struct redis_claim *c)
 {
     if (c == NULL)
         return;
+    if (c->note_fd >= 0)
+        close(c->note_fd);
+    redis_disk_fini(&c->disk);
+    pthread_mutex_destroy(&c->note_lock);
     pthread_mutex_destroy(&c->lock);
     free(c);
 }

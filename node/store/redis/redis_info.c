@@ -66,6 +66,7 @@ static void take_info(struct redis_info *s, struct span info)
     s->rewriting = info_number(info, "aof_rewrite_in_progress") != 0 ||
                    info_number(info, "aof_rewrite_scheduled") != 0;
     s->memory = memory_of(info);
+    s->log_len = info_number(info, "aof_current_size");
 }
 
 static void take_config(struct redis_info *s, const struct redis_reply *config)
@@ -77,6 +78,12 @@ static void take_config(struct redis_info *s, const struct redis_reply *config)
 
         if (span_eq(name, span_str("maxmemory-policy")) && s->policy[0] == '\0')
             redis_copy_text(s->policy, sizeof(s->policy), value);
+        if (span_eq(name, span_str("dir")))
+            redis_copy_text(s->dir, sizeof(s->dir), value);
+        /* From Redis 7 on, the log is a directory. */
+        if (span_eq(name, span_str("appenddirname")) ||
+            (span_eq(name, span_str("appendfilename")) && s->log_name[0] == '\0'))
+            redis_copy_text(s->log_name, sizeof(s->log_name), value);
         if (span_eq(name, span_str("appendonly")))
             s->aof = span_eq(value, span_str("yes"));
         if (span_eq(name, span_str("no-appendfsync-on-rewrite")))
@@ -91,33 +98,31 @@ static void take_config(struct redis_info *s, const struct redis_reply *config)
 /* A user without the right to ask (ACL) gets an error; the node then goes by what it does know. */
 int redis_info_ask(struct redis_link *l, struct redis_info *out, struct err *err)
 {
-    struct redis_reply *info = NULL, *config = NULL, *policy = NULL;
-    struct redis_info s = {0};
+    static const char *const settings[] = {"*append*", "maxmemory-policy", "dir"};
+    enum { N_SETTINGS = sizeof(settings) / sizeof(settings[0]) };
+    struct redis_reply *info = NULL, *configs[N_SETTINGS] = {NULL};
     int ret = redis_link_add_text(l, "INFO", NULL);
 
-    if (ret == 0)
-        ret = redis_link_add_text(l, "CONFIG", "GET", "*append*", NULL);
-    if (ret == 0)
-        ret = redis_link_add_text(l, "CONFIG", "GET", "maxmemory-policy", NULL);
+    for (unsigned i = 0; i < N_SETTINGS && ret == 0; i++)
+        ret = redis_link_add_text(l, "CONFIG", "GET", settings[i], NULL);
     if (ret < 0)
         return err_set(err, ret, "no memory");
     ret = redis_link_next(l, &info, err);
-    if (ret == 0)
-        ret = redis_link_next(l, &config, err);
-    if (ret == 0)
-        ret = redis_link_next(l, &policy, err);
+    for (unsigned i = 0; i < N_SETTINGS && ret == 0; i++)
+        ret = redis_link_next(l, &configs[i], err);
     if (ret == 0 && redis_reply_is_error(info, "LOADING"))
         ret = redis_reply_errno(info, err);
     if (ret == 0) {
+        *out = (struct redis_info){.is_local = redis_link_is_local(l)};
         if (redis_reply_kind(info) == REDIS_BYTES)
-            take_info(&s, redis_reply_bytes(info));
-        take_config(&s, config);
-        take_config(&s, policy);
-        *out = s;
+            take_info(out, redis_reply_bytes(info));
+    }
+    for (unsigned i = 0; i < N_SETTINGS; i++) {
+        if (ret == 0)
+            take_config(out, configs[i]);
+        redis_reply_free(configs[i]);
     }
     redis_reply_free(info);
-    redis_reply_free(config);
-    redis_reply_free(policy);
     return ret;
 }
 
@@ -140,10 +145,11 @@ static int check_durable(const struct redis_info *s, enum store_fsync mode, stru
                        "--fsync always: this Redis does not sync what it acknowledges: set "
                        "\"appendfsync always\"" HOW ", or start the node with --fsync %s",
                        s->everysec ? "everysec" : "never");
-    if (mode == STORE_FSYNC_ALWAYS && s->lax)
+    if (s->lax)
         return err_set(err, -EINVAL,
-                       "--fsync always: this Redis does not sync while it rewrites its log: set "
-                       "\"no-appendfsync-on-rewrite no\"" HOW);
+                       "--fsync %s: this Redis does not sync while it rewrites its log: set "
+                       "\"no-appendfsync-on-rewrite no\"" HOW,
+                       want);
     if (mode == STORE_FSYNC_EVERYSEC && s->has_config && !s->always && !s->everysec)
         return err_set(err, -EINVAL,
                        "--fsync everysec: set \"appendfsync everysec\"" HOW

@@ -4,6 +4,8 @@
 #ifndef KVFS_NODE_STORE_REDIS_REDIS_INFO_H
 #define KVFS_NODE_STORE_REDIS_REDIS_INFO_H
 
+#include <limits.h>
+
 #include "node/store/redis/redis_link.h"
 #include "node/store/store.h"
 
@@ -23,6 +25,9 @@ struct redis_info {
     bool has_config;                 /* else it refuses to report these: */
     bool aof, always, everysec, lax; /* lax: no fsync during a rewrite of its log */
     struct redis_memory memory;
+    bool is_local;
+    char dir[PATH_MAX], log_name[NAME_MAX + 1]; /* where its log is, on its machine; "": unknown */
+    uint64_t log_len;
 };
 
 /* Copies s as a string, cut to the capacity of out. */

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <hiredis/hiredis.h>
+#include <netdb.h>
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -257,6 +258,26 @@ void redis_link_close(struct redis_link *l)
     if (l->c != NULL)
         redisFree(l->c);
     free(l);
+}
+
+static int address_of(int fd, bool of_peer, char out[NI_MAXHOST])
+{
+    struct sockaddr_storage storage;
+    struct sockaddr *address = (struct sockaddr *)&storage;
+    socklen_t len = sizeof(storage);
+
+    if ((of_peer ? getpeername(fd, address, &len) : getsockname(fd, address, &len)) < 0)
+        return -errno;
+    return getnameinfo(address, len, out, NI_MAXHOST, NULL, 0, NI_NUMERICHOST) == 0 ? 0 : -EINVAL;
+}
+
+bool redis_link_is_local(const struct redis_link *l)
+{
+    char own[NI_MAXHOST], peer[NI_MAXHOST];
+
+    /* Linux connects to all of 127.0.0.0/8 from 127.0.0.1. */
+    return address_of(l->c->fd, false, own) == 0 && address_of(l->c->fd, true, peer) == 0 &&
+           (strcmp(own, peer) == 0 || strcmp(own, "127.0.0.1") == 0);
 }
 
 bool redis_link_alive(const struct redis_link *l)

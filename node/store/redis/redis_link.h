@@ -25,6 +25,7 @@ int redis_link_open(const struct redis_url *url, const char *name, struct redis_
 void redis_link_close(struct redis_link *l); /* NULL is allowed */
 /* Returns whether an idle connection still stands, as far as this machine knows. Never blocks. */
 bool redis_link_alive(const struct redis_link *l);
+bool redis_link_is_local(const struct redis_link *l); /* Redis runs on this machine */
 
 /* Queues one command, and copies its words. 0 or -ENOMEM. */
 int redis_link_add(struct redis_link *l, const struct span *words, size_t n);

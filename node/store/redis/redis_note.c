@@ -42,17 +42,34 @@ int redis_note_read(const char *dir, struct redis_note *out)
     return 0;
 }
 
-int redis_note_write(const char *dir, const struct redis_note *n)
+/* seq has a fixed width, so that advancing it never changes the file's size. */
+static size_t format(char text[NOTE_LEN], const struct redis_note *n)
+{
+    return (size_t)snprintf(text, NOTE_LEN,
+                            "1 %016" PRIx64 " %" PRIu64 " %016" PRIx64 " %s %020" PRIu64 "\n",
+                            n->store, n->life, n->token, words[n->state], n->seq);
+}
+
+int redis_note_write(const char *dir, const struct redis_note *n, int *fd)
 {
     char text[NOTE_LEN];
-    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), err;
+    int dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC), err;
 
-    if (fd < 0)
+    if (dir_fd < 0)
         return -errno;
-    (void)snprintf(text, sizeof(text),
-                   "1 %016" PRIx64 " %" PRIu64 " %016" PRIx64 " %s %" PRIu64 "\n", n->store,
-                   n->life, n->token, words[n->state], n->seq);
-    err = data_dir_write(fd, NOTE_NAME, text);
-    close(fd);
+    (void)format(text, n);
+    err = data_dir_write(dir_fd, NOTE_NAME, text);
+    if (err == 0 && fd != NULL && (*fd = openat(dir_fd, NOTE_NAME, O_WRONLY | O_CLOEXEC)) < 0)
+        err = -errno;
+    close(dir_fd);
     return err;
+}
+
+int redis_note_advance(int fd, const struct redis_note *n)
+{
+    char text[NOTE_LEN];
+    size_t len = format(text, n);
+    ssize_t n_written = pwrite(fd, text, len, 0);
+
+    return n_written < 0 ? -errno : (size_t)n_written < len ? -EIO : 0;
 }

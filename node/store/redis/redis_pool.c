@@ -73,6 +73,8 @@ static void note_seq(struct redis_pool *p, int64_t seq)
     while (seq > 0 && (uint64_t)seq > most &&
            !atomic_compare_exchange_weak(&p->seq, &most, (uint64_t)seq))
         ;
+    if (seq > 0 && p->opts.on_seq != NULL)
+        p->opts.on_seq(p->opts.arg, (uint64_t)seq);
 }
 
 static void close_idle_locked(struct redis_pool *p)

@@ -35,6 +35,8 @@ struct redis_pool_opts {
      */
     int (*begin)(void *arg, struct redis_link *l, uint64_t number, uint64_t *seq,
                  char session[REDIS_SESSION_LEN], struct err *err);
+    /* Called before an answer with this seq counts, by any thread. May be NULL. */
+    void (*on_seq)(void *arg, uint64_t seq);
     void *arg;
     bool (*stopped)(void); /* true: stop waiting for the first session (-ECANCELED); may be NULL */
     /*

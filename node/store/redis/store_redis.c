@@ -29,6 +29,7 @@
 #include "node/store/redis/views.h"
 
 #define TRIES 5u                /* of a read that met the end of a session */
+#define LOG_OVERHEAD 256u       /* of a change, in the log of Redis */
 
 struct redis {
     struct store base;
@@ -224,6 +225,49 @@ static int redis_get(struct store *base, struct span key, bool want_value, struc
 
 /* --- writing -------------------------------------------------------------------------------- */
 
+/* Checks Redis's configuration, which somebody may have changed since the session began. */
+static int look_at_redis(struct redis *s)
+{
+    struct redis_lease lease;
+    struct err why = {""};
+    int err = redis_pool_borrow(s->pool, &lease);
+    bool refused;
+
+    if (err < 0)
+        return err;
+    err = redis_claim_look(s->claim, lease.link, &why);
+    refused = err == -EINVAL || err == -EROFS;
+    if (refused)
+        redis_pool_doubt(s->pool, lease.number, why.msg);
+    redis_pool_give_back(s->pool, &lease, refused ? 0 : err, &why);
+    return refused ? -EHOSTDOWN : err;
+}
+
+/* Claims room for new data on the disk of Redis's log. 0 or -ENOSPC. */
+static int take_room(struct redis *s, uint64_t len)
+{
+    struct redis_disk *disk = redis_claim_disk(s->claim);
+
+    if (redis_disk_take(disk, len))
+        return 0;
+    (void)look_at_redis(s); /* overwrites and deletions have taken less than was counted */
+    return redis_disk_take(disk, len) ? 0 : -ENOSPC;
+}
+
+static int use_reserve(struct redis *s, uint64_t len)
+{
+    return redis_disk_has_reserve(redis_claim_disk(s->claim), len) ? 0 : -ENOSPC;
+}
+
+static int admit_put(struct redis *s, const struct store_put *p, bool is_essential)
+{
+    uint64_t len = LOG_OVERHEAD + 4 * p->key.len + p->record.len + p->value.len;
+
+    if (!is_essential && take_room(s, len) == 0)
+        return 0;
+    return is_essential || store_find_room_for(&s->base, p) == 0 ? use_reserve(s, len) : -ENOSPC;
+}
+
 /*
  * Changes keys, the first n_keys of args, by a script, and tells the open views what was there. The
  * script answers how many keys it added (sign is 1) or removed (-1). keep: the value stays.
@@ -280,6 +324,9 @@ static int put_key(struct redis *s, struct span key, struct span record, struct 
     assert(value.len == 0 || (file == NULL && !keep));
     if (value.len > INLINE_VALUE_MAX)
         return -EFBIG;
+    err = admit_put(s, &(struct store_put){key, record, value, file, .keep = keep}, is_essential);
+    if (err < 0)
+        return err;
     buf_u8(&where, file != NULL ? REDIS_PIECES : value.len > 0 ? REDIS_INLINE : REDIS_NOWHERE);
     if (file != NULL)
         buf_add_span(&where, redis_file_name(file));
@@ -326,7 +373,9 @@ static int redis_drop(struct store *base, struct span key)
 
 static int redis_file_begin(struct store *base, uint64_t size, struct store_file **out)
 {
-    return redis_values_begin(redis_of(base)->values, size, out);
+    int err = take_room(redis_of(base), size);
+
+    return err < 0 ? err : redis_values_begin(redis_of(base)->values, size, out);
 }
 
 static int redis_store_iter_new(struct store *base, struct store_iter **out)
@@ -417,17 +466,32 @@ static int expiries_drop(struct store *base, struct span row)
 
 /* --- blocks ----------------------------------------------------------------------------------- */
 
+static uint64_t logged_len(const struct block *blocks, unsigned n)
+{
+    uint64_t len = 0;
+
+    for (unsigned i = 0; i < n; i++)
+        len += LOG_OVERHEAD + blocks[i].bytes.len;
+    return len;
+}
+
 static int blocks_put(struct store *base, const struct block *blocks, unsigned n, bool sync)
 {
+    struct redis *s = redis_of(base);
+    int err = take_room(s, logged_len(blocks, n));
+
     (void)sync; /* Redis syncs as it is configured */
-    return redis_blocks_put(redis_of(base)->values, REDIS_BLOCKS_PUT, blocks, n);
+    return err < 0 ? err : redis_blocks_put(s->values, REDIS_BLOCKS_PUT, blocks, n);
 }
 
 static int blocks_put_essential(struct store *base, const struct block *blocks, unsigned n,
                                 bool sync)
 {
+    struct redis *s = redis_of(base);
+    int err = use_reserve(s, logged_len(blocks, n));
+
     (void)sync;
-    return redis_blocks_put(redis_of(base)->values, REDIS_BLOCKS_PUT_ESSENTIAL, blocks, n);
+    return err < 0 ? err : redis_blocks_put(s->values, REDIS_BLOCKS_PUT_ESSENTIAL, blocks, n);
 }
 
 static int blocks_drop(struct store *base, const struct block_ref *refs, unsigned n)
@@ -539,25 +603,8 @@ static int redis_stats(struct store *base, struct store_stats *out)
     out->disk_total = m.total;
     out->disk_free = m.used < m.total ? m.total - m.used : 0;
     out->disk_room = out->disk_free;
+    redis_disk_limit(redis_claim_disk(s->claim), out);
     return 0;
-}
-
-/* Checks Redis's configuration, which somebody may have changed since the session began. */
-static int look_at_redis(struct redis *s)
-{
-    struct redis_lease lease;
-    struct err why = {""};
-    int err = redis_pool_borrow(s->pool, &lease);
-    bool refused;
-
-    if (err < 0)
-        return err;
-    err = redis_claim_look(s->claim, lease.link, &why);
-    refused = err == -EINVAL || err == -EROFS;
-    if (refused)
-        redis_pool_doubt(s->pool, lease.number, why.msg);
-    redis_pool_give_back(s->pool, &lease, refused ? 0 : err, &why);
-    return refused ? -EHOSTDOWN : err;
 }
 
 static int redis_probe(struct store *base)
@@ -571,6 +618,8 @@ static int redis_probe(struct store *base)
         return err;
     redis_reply_free(r);
     err = look_at_redis(s);
+    if (err == 0)
+        err = redis_claim_sync(s->claim);
     if (err < 0)
         return err;
     if (atomic_load(&s->swept) != session && redis_values_sweep(s->values) == 0)
@@ -596,18 +645,17 @@ static void redis_close(struct store *base)
 {
     struct redis *s = redis_of(base);
     struct redis_reply *r;
-    int64_t seq = -1;
+    bool has_answered;
 
     if (s->values != NULL)
         redis_values_tidy(s->values, UINT_MAX);
-    if (s->pool != NULL && redis_pool_run(s->pool, REDIS_PROBE, NULL, 0, &r, NULL) == 0) {
-        seq = redis_reply_number(redis_reply_at(r, 0));
+    has_answered = s->pool != NULL && redis_pool_run(s->pool, REDIS_PROBE, NULL, 0, &r, NULL) == 0;
+    if (has_answered)
         redis_reply_free(r);
-    }
     redis_values_free(s->values);
     redis_pool_close(s->pool);
-    if (s->claim != NULL && seq >= 0)
-        (void)redis_claim_leave(s->claim, (uint64_t)seq); /* else the next start is careful */
+    if (has_answered)
+        (void)redis_claim_leave(s->claim); /* else the next start is careful */
     redis_claim_free(s->claim);
     views_free(s->views);
     workers_free(s->putters);
@@ -722,6 +770,7 @@ int store_redis_open(const struct store_redis_opts *opts, struct store **out, bo
 {
     struct redis_pool_opts po = {.url = opts->url,
                                  .begin = redis_claim_begin,
+                                 .on_seq = redis_claim_on_seq,
                                  .stopped = opts->stopped,
                                  .may_wait = opts->may_wait,
                                  .may_wait_arg = opts->may_wait_arg};

@@ -1,0 +1,84 @@
+"""test_redis_log.py - a node notices what Redis's log has lost, and keeps that log from filling its disk."""
+import os
+import subprocess
+
+import pytest
+
+from clusters.kvredis import RedisCluster
+from kvtest import soon, wait_until
+
+KEYS = [f"k{i}" for i in range(20)]
+MIB = 1 << 20
+
+
+def put_all(cluster, value):
+    for key in KEYS:
+        assert cluster.http("PUT", f"/kv/{key}", value).status // 100 == 2
+
+
+def crash(cluster, *nodes):
+    cluster.kill9(*nodes)
+    for i in nodes:
+        cluster.redis[i].kill9()
+
+
+def test_a_node_whose_log_was_cut_after_a_crash_recovers_before_it_votes(make_cluster):
+    cluster = make_cluster(RedisCluster, fsync="always")
+    put_all(cluster, b"old")
+    cluster.wait_same(KEYS, 30, "all have the old values")
+    cluster.stop(3)
+    (log,) = cluster.redis[1].path.rglob("*.incr.aof")
+    old_len = log.stat().st_size
+    put_all(cluster, b"new")
+    crash(cluster, 1, 2)
+    os.truncate(log, old_len)  # as by redis-check-aof --fix
+    cluster.redis[1].start()
+    cluster.start(1, 3, wait=False)
+    wait_until(lambda: " recovery-waits " in cluster.log(1), 30, "the node waits for the other copy")
+    assert cluster.http("GET", "/kv/k0", node=3).status == 503
+    cluster.redis[2].start()
+    cluster.start(2)
+    soon(lambda: [cluster.http("GET", f"/kv/{key}", node=3).body for key in KEYS], [b"new"] * len(KEYS))
+
+
+@pytest.mark.parametrize("has_count", [True, False], ids=["today", "0.10.0"])
+def test_a_cluster_resumes_after_all_of_it_has_crashed(make_cluster, has_count):
+    cluster = make_cluster(RedisCluster, fsync="always")
+    put_all(cluster, b"kept")
+    crash(cluster, 1, 2, 3)
+    for i, redis in cluster.redis.items():
+        note = cluster.data_dir(i) / "redis"
+        *words, count = note.read_text().split()
+        assert words[-1] == "open" and int(count) > 1
+        if not has_count:
+            note.write_text(" ".join(words) + " 0\n")
+        redis.start()
+    cluster.start(1, 2, 3)
+    assert [cluster.http("GET", f"/kv/{key}").body for key in KEYS] == [b"kept"] * len(KEYS)
+    assert not any(" recovery-copies " in cluster.log(i) for i in cluster.nodes())
+
+
+@pytest.fixture
+def small_disk(tmp_path):
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=48m", "none", tmp_path], check=True)
+    yield tmp_path
+    subprocess.run(["umount", "--lazy", tmp_path], check=True)
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("size", [60_000, MIB])
+def test_a_full_disk_refuses_writes_until_deletions_make_room(small_disk, make_cluster, size):
+    def put(i):
+        return cluster.http("PUT", f"/kv/f{i}", value).status
+
+    cluster = make_cluster(RedisCluster, n=1, rf=1, redis_args=["--dir", str(small_disk)], args=["--block-lease", "1"])
+    value = os.urandom(size)
+    n_stored = next(i for i in range(48 * MIB // size) if put(i) != 201)
+    assert n_stored * size > 12 * MIB
+    assert put(n_stored) == 507
+    assert cluster.http("GET", "/kv/f0").body == value
+    assert cluster.metric(1, "kvfs_store_disk_room_bytes") < 2 * MIB
+    for i in range(n_stored):
+        assert cluster.http("DELETE", f"/kv/f{i}").status == 204
+    wait_until(lambda: cluster.metric(1, "kvfs_store_disk_room_bytes") > 12 * MIB, 60, "the log is rewritten")
+    assert put(0) == 201
