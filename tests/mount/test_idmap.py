@@ -24,6 +24,11 @@ ACL = struct.pack("<I" + "HHi" * 4, 2, 0x01, 7, -1, 0x04, 5, -1, 0x10, 5, -1, 0x
 
 
 @pytest.fixture
+def cluster(make_cluster):
+    return make_cluster(args=["--open"])  # the proxy connects as whichever user a test acts as
+
+
+@pytest.fixture
 def mount(make_mount):
     return make_mount(*OPTIONS, "restart")
 
