@@ -56,6 +56,8 @@ static bool is_trailing_comma(struct span text, size_t end)
 /* Names the usual mistakes, for which jansson reports only an unexpected token. */
 static const char *syntax_error(struct span text, const json_error_t *where)
 {
+    if (saved_trim(text).len == 0)
+        return "the file is empty";
     if (json_error_code(where) == json_error_null_character)
         return "a NUL (\\u0000) in a string";
     if (strstr(where->text, "near '/'") != NULL || strstr(where->text, "near '#'") != NULL)

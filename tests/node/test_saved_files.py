@@ -72,6 +72,11 @@ def test_a_refused_configuration_names_the_cause_and_the_place(tmp_path, node, c
     assert f"{path}: {cause}" in kvctl(None, "--config", path, "status", code=1).stderr.decode()
 
 
+def test_an_empty_configuration_is_called_so(tmp_path):
+    (tmp_path / "cluster.json").write_text(BOM + "\n")
+    assert b"the file is empty" in kvctl(None, "--config", tmp_path / "cluster.json", "status", code=1).stderr
+
+
 @pytest.mark.parametrize("zone", ["Rack-A", "rack-a "])
 def test_no_new_cluster_has_zones_that_only_look_alike(tmp_path, zone):
     said = kvctl(None, "init", tmp_path / "c", "a=localhost:1,zone=rack-a", f"b=localhost:2,zone={zone}", code=2).stderr
