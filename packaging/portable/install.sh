@@ -36,6 +36,8 @@ check_system() {
     [ ! -e /usr/bin/kvnode ] ||
         refuse "/usr/bin/kvnode exists. Upgrade that installation, or remove it first, which keeps its data and configuration:
 'apt-get remove kvfs' removes the package, and 'ninja uninstall' in its build directory one from source."
+    [ -w /etc ] || { [ -d /etc/kvfs ] && getent passwd kvfs >/dev/null; } ||
+        refuse "/etc is read-only; please create /etc/kvfs and the user kvfs first"
     getent passwd kvfs >/dev/null || has systemd-sysusers || has useradd ||
         refuse "please create the user kvfs first; this system has neither systemd-sysusers nor useradd"
 }
@@ -93,7 +95,8 @@ install_kvfs() {
     [ -e $list ] || [ ! -e $prefix/bin/kvnode ] || was_from_source=true
     replace_files
     $prefix/libexec/kvfs/kvfs-boot-copies update
-    [ -e $helper ] || ln -sf $prefix$helper $helper
+    [ -e $helper ] || ln -sf $prefix$helper $helper 2>/dev/null ||
+        echo "Cannot create $helper, so umount will not wait for a write-behind mount. Run 'kvfs --sync' before it."
     mkdir -p /etc/kvfs
     if has systemd-sysusers; then
         systemd-sysusers $prefix/lib/sysusers.d/kvfs.conf
@@ -134,7 +137,7 @@ remove_kvfs() {
     [ -e $list ] || refuse "this script has not installed kvfs: $list does not exist"
     [ -e /usr/bin/kvnode ] || stop_kvfs
     [ ! -e $prefix/libexec/kvfs/kvfs-boot-copies ] || $prefix/libexec/kvfs/kvfs-boot-copies remove
-    [ "$(readlink $helper)" != $prefix$helper ] || rm $helper
+    [ "$(readlink $helper)" != $prefix$helper ] || rm $helper || true # /usr may be read-only by now
     remove_files <$list
     echo "${list#"$prefix"/}" | remove_files
     ! has_systemd || systemctl daemon-reload

@@ -181,6 +181,20 @@ def test_the_removal_of_the_archive_waits_for_mounts_and_names_what_stays(sh):
     assert sh("find /etc/systemd /usr/local -name '*kv*'").split() == [link]
 
 
+@pytest.mark.root
+def test_the_removal_of_the_package_waits_for_mounts(sh):
+    sh(f"{PACKAGE}; mount -i -t fuse.kvfs -o fd=3,rootmode=40000,user_id=0,group_id=0 kvfs /mnt 3<>/dev/fuse")
+    assert "unmount these first: /mnt\n" in sh("dpkg --remove kvfs", code=1)
+    sh("test -x /usr/bin/kvnode; umount -ci /mnt; dpkg --remove kvfs; test ! -e /usr/bin/kvnode")
+
+
+@pytest.mark.root
+def test_the_archive_installs_beside_a_read_only_usr_and_refuses_a_read_only_etc(sh):
+    sh(f"{SEPARATE_USR_LOCAL}; rm -rf /etc/kvfs /sbin/umount.fuse.kvfs; mount -o bind,ro /usr/sbin /usr/sbin")
+    assert "Nothing was changed" in sh(f"mount -o bind,ro /etc /etc; {ARCHIVE}", code=1)
+    assert "umount will not wait" in sh(f"test ! -e /usr/local/bin; umount /etc; {ARCHIVE}; ls /etc/kvfs; id kvfs")
+
+
 def compile_c(output, source, *flags):
     subprocess.run(["cc", "-o", output, "-xc", "-", *flags], input=source, text=True, check=True)
     return output
