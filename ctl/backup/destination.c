@@ -137,6 +137,14 @@ bool destination_rewind(struct destination *d)
            ftruncate(fileno(d->file), 0) == 0;
 }
 
+bool destination_would_shrink(const struct destination *d)
+{
+    struct stat old, now;
+
+    return d->path != NULL && stat(d->path, &old) == 0 &&
+           (fstat(fileno(d->file), &now) < 0 || now.st_size < old.st_size);
+}
+
 int destination_commit(struct destination *d, struct err *err)
 {
     if (fsync(fileno(d->file)) != 0 && errno != EINVAL)

@@ -20,7 +20,8 @@ struct destination {
 int destination_open(struct destination *d, const char *path, struct err *err);
 /* Empties a regular file, to write it again. False: it is a stream, or that failed. */
 bool destination_rewind(struct destination *d);
-/* The file must be flushed. */
+/* For these two, the file must be flushed. True: it would replace a longer one. */
+bool destination_would_shrink(const struct destination *d);
 int destination_commit(struct destination *d, struct err *err);
 /* Removes a file that was not committed, as do SIGINT, SIGTERM and SIGHUP. */
 void destination_close(struct destination *d);

@@ -2,6 +2,8 @@
 #ifndef KVFS_CTL_BACKUP_MARKERS_H
 #define KVFS_CTL_BACKUP_MARKERS_H
 
+#include <sys/stat.h>
+
 #include "common/cluster/cluster.h"
 #include "common/proto/attrs/marker.h"
 
@@ -9,6 +11,12 @@
 static inline bool marker_is_above(struct span dir, struct span key)
 {
     return key_is_marker(dir) && dir.len < key.len && span_has_prefix(key, dir);
+}
+
+/* True if a backup with this key has more than directories. */
+static inline bool key_is_file(struct span key, uint32_t mode, uint64_t size)
+{
+    return size > 0 || !(key_is_marker(key) || S_ISDIR(mode));
 }
 
 /* Sets *out to false also if the directory is beyond the token's prefix. */

@@ -241,6 +241,33 @@ def test_a_token_that_cannot_list_the_range_still_restores(secured):
     assert keys(secured) == {"team/a"}
 
 
+def test_a_link_that_the_backup_had_to_skip_is_a_gap(secured, tmp_path):
+    secured.create("other", "--prefix=other/")
+    store(secured, "other/shared", "team/plain", "team/shared=other/shared")
+    kvctl(secured, "backup", "--prefix=team/", f"--token-file={secured.file('team')}", tmp_path / "team.tar", code=4)
+    said = kvctl(secured, "restore", tmp_path / "team.tar", "--path=team", "--delete", code=5).stderr
+    assert b"lacks 'team/shared'" in said and b"--delete deletes nothing" in said
+    assert keys(secured) == {"other/shared", "team/plain", "team/shared"}
+
+
+@pytest.mark.parametrize("options, left", [(["--prefix=team/"], []), (["--prefix=team/"], ["team/"]), ([], [])])
+def test_a_backup_that_finds_no_file_keeps_the_last_archive(cluster, tmp_path, options, left):
+    path = tmp_path / "nightly.tar"
+    store(cluster, "team/a", *left)
+    kvctl(cluster, "backup", *options, path)
+    saved = path.read_bytes()
+    assert cluster.http("DELETE", "/kv/team/a").status == 204
+    kvctl(cluster, "backup", *options, path, code=1)
+    assert [(file, file.read_bytes()) for file in tmp_path.iterdir()] == [(path, saved)]
+
+
+def test_an_empty_directory_can_be_saved_again_and_again(cluster, tmp_path):
+    store(cluster, "team/")
+    for _ in range(2):
+        kvctl(cluster, "backup", "--prefix=team/", tmp_path / "team.tar")
+    assert b"no key begins with 'typo/'" in kvctl(cluster, "backup", "--prefix=typo/", "-", code=1).stderr
+
+
 @contextlib.contextmanager
 def held_at_first_warning(cluster, result, *args):
     """Runs the block while kvctl's stderr is a full pipe. Then appends its exit code and stderr to result."""

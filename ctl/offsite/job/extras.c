@@ -14,6 +14,7 @@
 #include "common/proto/keypath.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/backup/footprint.h"
+#include "ctl/backup/markers.h"
 #include "ctl/backup/settings.h"
 #include "ctl/base/output.h"
 #include "ctl/base/stop.h"
@@ -143,11 +144,6 @@ static int choose_place(struct scan *x, struct manifest_entry *e, char target[PA
         e->member.symlink = span_of(target, rec->size);
     e->place = e->member.symlink.len == rec->size ? VALUE_IN_LINE : VALUE_IN_EXTRAS;
     return 0;
-}
-
-bool key_is_file(struct span key, uint32_t mode, uint64_t size)
-{
-    return size > 0 || !(key_is_marker(key) || S_ISDIR(mode));
 }
 
 /* x->path is the file's. */

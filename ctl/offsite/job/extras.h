@@ -25,7 +25,4 @@ int extras_write(struct extras *extras, struct ctl *ctl, struct omissions *omiss
                  struct err *err);
 void extras_fini(struct extras *extras);
 
-/* True if the key counts in n_files. */
-bool key_is_file(struct span key, uint32_t mode, uint64_t size);
-
 #endif

@@ -2,8 +2,8 @@
 #include "ctl/offsite/job/run_snapshot.h"
 
 #include "common/cluster/cluster_cut.h"
+#include "ctl/backup/markers.h"
 #include "ctl/base/stop.h"
-#include "ctl/offsite/job/extras.h"
 
 static int on_tick(void *snapshot, const struct snap *so_far)
 {
