@@ -1,4 +1,4 @@
-/* history.c - writes and reads the tags of a backup. */
+/* history.c - writes the tags of a backup, and reads them from restic's list. */
 #include "ctl/offsite/history.h"
 
 #include <errno.h>
@@ -13,6 +13,7 @@
 #include "common/proto/keypath.h"
 #include "ctl/base/output.h"
 
+#define IDS_AT_ONCE ((size_t)2000) /* on one command line */
 #define TAG_FORMAT "kvfs=1"
 #define TAG_SPARSE_FILE "kvfs-sparse" /* in place of that, so that 0.8.0 ignores the snapshot */
 
@@ -104,17 +105,19 @@ static void parse_marks(const json_t *snapshot, const json_t *tags, struct saved
         (uint64_t)json_integer_value(json_object_get(summary, "total_bytes_processed"));
 }
 
+static bool is_id(struct span text)
+{
+    uint8_t hash[BACKUP_ID_LEN / 2];
+
+    return text_unhex(text, hash, sizeof(hash));
+}
+
 /* False: it is another program's. */
 static bool parse_backup(const json_t *snapshot, struct saved_backup *b)
 {
     const json_t *tags = json_object_get(snapshot, "tags");
-    const char *id = json_string_value(json_object_get(snapshot, "id"));
-    uint8_t hash[BACKUP_ID_LEN / 2];
     struct span prefix;
 
-    if (id == NULL || !text_unhex(span_str(id), hash, sizeof(hash)))
-        return false;
-    memcpy(b->id, id, sizeof(b->id));
     if (has_tag(tags, TAG_FORMAT))
         b->kind = has_tag(tags, TAG_COMPLETE) ? BACKUP_COMPLETE : BACKUP_INCOMPLETE;
     else if (has_tag(tags, TAG_SPARSE_FILE) && find_number(tags, "file=", &b->file_id))
@@ -145,24 +148,42 @@ static int compare_times(const void *left, const void *right)
     return (a->taken_us > b->taken_us) - (a->taken_us < b->taken_us);
 }
 
-int history_parse(struct history *h, struct span json)
+/* Lists of ids have each with its NUL, as a command line takes them. */
+#define ID_SIZE (BACKUP_ID_LEN + 1)
+
+static bool has_id(const struct buf *ids, const void *id)
+{
+    return ids->len > 0 && memmem(ids->data, ids->len, id, ID_SIZE) != NULL;
+}
+
+static int add_snapshot(struct history *h, const json_t *snapshot)
+{
+    const char *id = json_string_value(json_object_get(snapshot, "id"));
+    struct saved_backup b = {0};
+
+    if (id == NULL || !is_id(span_str(id)) || has_id(&h->ids, id))
+        return 0;
+    buf_add(&h->ids, id, ID_SIZE);
+    memcpy(b.id, id, ID_SIZE);
+    if (parse_backup(snapshot, &b)) {
+        h->backups[h->n++] = b;
+    } else {
+        h->ids.err = b.prefix.err < 0 ? b.prefix.err : h->ids.err;
+        buf_fini(&b.prefix);
+    }
+    return h->ids.err;
+}
+
+static int add_snapshots(struct history *h, struct span json)
 {
     json_t *all = json_loadb((const char *)json.data, json.len, 0, NULL);
-    int rc = json_is_array(all) ? 0 : -EBADMSG;
+    struct saved_backup *grown =
+        reallocarray(h->backups, h->n + json_array_size(all) + 1, sizeof(*grown));
+    int rc = grown == NULL ? -ENOMEM : json_is_array(all) ? 0 : -EBADMSG;
 
-    history_fini(h);
-    if (rc == 0 && (h->backups = calloc(json_array_size(all) + 1, sizeof(*h->backups))) == NULL)
-        rc = -ENOMEM;
-    for (size_t i = 0; rc == 0 && i < json_array_size(all); i++) {
-        struct saved_backup b = {0};
-        bool is_ours = parse_backup(json_array_get(all, i), &b);
-
-        rc = b.prefix.err;
-        if (is_ours)
-            h->backups[h->n++] = b;
-        else
-            buf_fini(&b.prefix);
-    }
+    h->backups = grown != NULL ? grown : h->backups;
+    for (size_t i = 0; rc == 0 && i < json_array_size(all); i++)
+        rc = add_snapshot(h, json_array_get(all, i));
     if (rc == 0)
         qsort(h->backups, h->n, sizeof(*h->backups), compare_times);
     for (struct saved_backup *b = h->backups; rc == 0 && b < h->backups + h->n; b++) {
@@ -173,26 +194,120 @@ int history_parse(struct history *h, struct span json)
     return rc;
 }
 
-int history_load(struct history *h, const struct repository *r, struct err *err)
+int history_parse(struct history *h, struct span json)
+{
+    history_fini(h);
+    return add_snapshots(h, json);
+}
+
+/* Collects the output of a command that only reads, and repeats it if the connection fails. */
+static int ask(const struct command_line *c, struct buf *out, struct err *err)
+{
+    struct retries retries = {0};
+    int rc;
+
+    do {
+        struct restic_listener l = {.on_output = restic_collect,
+                                    .ctx = out,
+                                    .idle_limit_s = retries_idle_limit_s(&retries)};
+
+        buf_clear(out);
+        rc = restic_run(c, l, err);
+    } while ((rc == RESTIC_DISCONNECTED || rc == -ETIMEDOUT) &&
+             (rc = retries_wait(&retries, rc, err)) == 0);
+    return rc > 0 ? RESTIC_FAILED : rc;
+}
+
+/* Adds these snapshots, or all if there are no ids. */
+static int load(struct history *h, const struct repository *r, struct span ids, struct err *err)
 {
     struct command_line c = r->restic;
-    struct retries retries = {0};
     struct buf json = {0};
     int rc;
 
-    command_line_add(&c, "--no-lock", "--json", "snapshots", NULL);
-    do {
-        struct restic_listener l = {restic_collect, .ctx = &json,
-                                    .idle_limit_s = retries_idle_limit_s(&retries)};
-
-        buf_clear(&json);
-        rc = restic_run(&c, l, err);
-    } while ((rc == RESTIC_DISCONNECTED || rc == -ETIMEDOUT) &&
-             (rc = retries_wait(&retries, rc, err)) == 0);
-    rc = rc > 0 ? RESTIC_FAILED : rc;
-    if (rc == 0 && (rc = history_parse(h, buf_span(&json))) < 0)
+    command_line_add(&c, "--no-lock", "--quiet", "--json", "snapshots", NULL);
+    c.more = ids;
+    rc = ask(&c, &json, err);
+    if (rc == 0 && (rc = add_snapshots(h, buf_span(&json))) < 0)
         err_set(err, rc, "cannot read restic's list of snapshots: %s", strerror(-rc));
     buf_fini(&json);
+    return rc;
+}
+
+/* Depending on its release, restic skips a snapshot that it cannot read, or fails for all. */
+static int load_readable(struct history *h, const struct repository *r, struct span ids,
+                         struct err *err)
+{
+    size_t half = ids.len / ID_SIZE / 2 * ID_SIZE;
+    int rc = ids.len > IDS_AT_ONCE * ID_SIZE ? RESTIC_FAILED : load(h, r, ids, err);
+
+    if (rc != RESTIC_FAILED && rc != RESTIC_NO_BACKUP)
+        return rc;
+    *err = (struct err){0};
+    if (half == 0)
+        return 0;
+    rc = load_readable(h, r, span_of(ids.data, half), err);
+    return rc < 0 ? rc : load_readable(h, r, text_from(ids, half), err);
+}
+
+/* Replaces *out by the snapshot files that h lacks. This listing reads none of them. */
+static int list_lacking(const struct history *h, const struct repository *r, struct buf *out,
+                        struct err *err)
+{
+    struct command_line c = r->restic;
+    struct buf lines = {0};
+    int rc;
+
+    command_line_add(&c, "--no-lock", "--quiet", "list", "snapshots", NULL);
+    rc = ask(&c, &lines, err);
+    buf_clear(out);
+    for (struct span rest = buf_span(&lines); rc == 0 && rest.len > 0;) {
+        struct span line = text_until(&rest, '\n');
+        char id[ID_SIZE] = "";
+
+        if (!is_id(line))
+            rc = err_set(err, -EPROTO, "cannot read restic's list of snapshot files");
+        else if (!has_id(&h->ids, memcpy(id, line.data, BACKUP_ID_LEN)))
+            buf_add(out, id, ID_SIZE);
+    }
+    buf_fini(&lines);
+    return rc < 0 ? rc : out->err;
+}
+
+int history_load(struct history *h, const struct repository *r, struct err *err)
+{
+    struct buf ids = {0};
+    int rc;
+
+    history_fini(h);
+    rc = load(h, r, (struct span){0}, err);
+    if (rc == RESTIC_FAILED && list_lacking(h, r, &ids, &(struct err){0}) == 0 && ids.len > 0)
+        rc = load_readable(h, r, buf_span(&ids), err);
+    buf_fini(&ids);
+    return rc;
+}
+
+/* A run may add or replace a snapshot meanwhile, so one counts as unreadable only if it stays. */
+int history_confirm(struct history *h, const struct repository *r, struct err *err)
+{
+    struct buf tried = {0}, lacking = {0};
+    int rc;
+
+    while ((rc = list_lacking(h, r, &lacking, err)) == 0 && lacking.len > 0) {
+        for (size_t at = 0; rc == 0 && at < lacking.len; at += ID_SIZE) {
+            if (has_id(&tried, lacking.data + at))
+                rc = err_set(err, -EBADMSG,
+                             "restic cannot read its snapshot %.*s; delete restic's cache, or if "
+                             "that does not help, see 'restic check'",
+                             BACKUP_SHORT_ID_LEN, lacking.data + at);
+        }
+        if (rc == 0)
+            rc = buf_set(&tried, buf_span(&lacking));
+        if (rc < 0 || (rc = load_readable(h, r, buf_span(&lacking), err)) < 0)
+            break;
+    }
+    buf_fini(&tried);
+    buf_fini(&lacking);
     return rc;
 }
 
@@ -201,6 +316,7 @@ void history_fini(struct history *h)
     for (size_t i = 0; i < h->n; i++)
         buf_fini(&h->backups[i].prefix);
     free(h->backups);
+    buf_fini(&h->ids);
     *h = (struct history){0};
 }
 

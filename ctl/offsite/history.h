@@ -47,12 +47,18 @@ struct saved_backup {
 struct history {
     struct saved_backup *backups; /* by their time; a repaired one follows its original */
     size_t n;
+    struct buf ids; /* of all snapshots that restic has shown, also of other programs' */
 };
 
 /* Replaces *h by what `restic snapshots --json` lists of ours. 0, -EBADMSG or -ENOMEM. */
 int history_parse(struct history *h, struct span json);
-/* Asks restic, and blocks. 0 or -errno. */
+/* Asks restic, and blocks. 0 or -errno. It leaves out the snapshots that restic cannot read. */
 int history_load(struct history *h, const struct repository *r, struct err *err);
+/*
+ * Call before concluding anything from a backup's absence. Blocks. 0: h has every snapshot file of
+ * the repository, and may have grown for that. -EBADMSG: it lacks one, which err names. Or -errno.
+ */
+int history_confirm(struct history *h, const struct repository *r, struct err *err);
 void history_fini(struct history *h);
 
 /* These return NULL if there is none. */

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/base/hash.h"
@@ -15,6 +17,7 @@
 #include "ctl/deploy/paths.h"
 
 #define LOCATION_LEN_MAX 1024U
+#define PASSWORD_LEN_MAX 4096U
 #define N_OPTIONS_MAX 24U
 #define LOCK_PAUSE_MS 10000U
 #define LOCK_TRIES 360U /* restic gives up the lock of a dead machine after half an hour */
@@ -64,8 +67,29 @@ bool repository_has_password(void)
            getenv("RESTIC_PASSWORD_COMMAND") != NULL;
 }
 
-static int set_password(const char *file, struct err *err)
+/* Each start of restic reads the password anew, and the first would empty a pipe. */
+static int keep_piped_password(const char *file, struct err *err)
 {
+    char text[PASSWORD_LEN_MAX + 1], path[32];
+    FILE *in = fopen(file, "re");
+    size_t len = in != NULL ? fread(text, 1, sizeof(text), in) : 0;
+    int fd = in != NULL && !ferror(in) ? memfd_create("password", 0) : -1, rc = 0;
+
+    snprintf(path, sizeof(path), "/dev/fd/%d", fd); /* restic inherits it */
+    if (fd < 0 || write(fd, text, len) != (ssize_t)len ||
+        setenv("RESTIC_PASSWORD_FILE", path, 1) < 0)
+        rc = path_error(file, err);
+    else if (len > PASSWORD_LEN_MAX)
+        rc = err_set(err, -EFBIG, "%s has over %u bytes", file, PASSWORD_LEN_MAX);
+    explicit_bzero(text, len);
+    if (in != NULL)
+        (void)fclose(in);
+    return rc;
+}
+
+static int set_password(struct repository *r, const char *file, struct err *err)
+{
+    struct stat st;
     char *path;
     int rc = 0;
 
@@ -76,11 +100,14 @@ static int set_password(const char *file, struct err *err)
     if (file == NULL)
         return 0;
     path = config_resolve_path(NULL, file);
-    if (path == NULL || access(path, R_OK) < 0 || setenv("RESTIC_PASSWORD_FILE", path, 1) < 0)
-        rc = err_wrap(err, path_error(file, err), "cannot read the password");
+    r->has_piped_password = stat(file, &st) == 0 && !S_ISREG(st.st_mode);
+    if (r->has_piped_password)
+        rc = keep_piped_password(file, err);
+    else if (path == NULL || access(path, R_OK) < 0 || setenv("RESTIC_PASSWORD_FILE", path, 1) < 0)
+        rc = path_error(file, err);
     (void)unsetenv("RESTIC_PASSWORD_COMMAND");
     free(path);
-    return rc;
+    return rc < 0 ? err_wrap(err, rc, "cannot read the password") : 0;
 }
 
 int repository_set_access(struct repository *r, const char *password_file, const char *options,
@@ -95,7 +122,7 @@ int repository_set_access(struct repository *r, const char *password_file, const
         if (word[0] != '\0')
             command_line_add(&r->restic, word, NULL);
     }
-    return set_password(password_file, err);
+    return set_password(r, password_file, err);
 }
 
 int repository_configure(struct repository *r, const struct ctl *ctl, struct err *err)

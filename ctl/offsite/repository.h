@@ -24,6 +24,7 @@ struct repository {
     struct command_line restic; /* with the user's options; each command adds to a copy */
     uint64_t id;                /* the hash of restic's id, after repository_open() */
     char *options;
+    bool has_piped_password; /* which lasts only as long as this process */
 };
 
 /*

@@ -82,8 +82,8 @@ static int choose_default_rule(struct enabling *e, struct err *err)
     uint64_t origin;
     int rc = offsite_read_origin(e->job.cluster, &origin, err);
 
-    if (rc == 0 && origin != 0)
-        rc = history_load(&history, &e->job.repository, err);
+    if (rc == 0 && origin != 0 && (rc = history_load(&history, &e->job.repository, err)) == 0)
+        rc = history_confirm(&history, &e->job.repository, err);
     for (const struct saved_backup *b = history.backups; b < history.backups + history.n; b++)
         n_earlier += b->kind == BACKUP_COMPLETE && b->origin == origin &&
                      span_eq(buf_span(&b->prefix), e->job.prefix);
@@ -174,6 +174,10 @@ static int run_enable(struct ctl *ctl, struct err *err)
 
     if (rc == 0)
         rc = job_options_read(&e.options, &e.job, ctl, err);
+    if (rc == 0 && e.job.repository.has_piped_password)
+        rc = err_set(err, EXIT_USAGE,
+                     "later runs read the password again, so it must be in a regular file, or come "
+                     "from RESTIC_PASSWORD_COMMAND");
     if (rc == 0)
         rc = offsite_connect(&e.job, ctl, err);
     if (rc == 0)

@@ -166,20 +166,22 @@ static void list_orphans(const struct expiry *x, const struct history *h, struct
     }
 }
 
-static int free_space(const struct expiry *x, const struct history *h, size_t n_removed,
-                      struct err *err)
+static int free_space(const struct expiry *x, struct history *h, size_t n_removed, struct err *err)
 {
     const struct repository *repository = &x->job->repository;
     struct command_line forget = repository->restic, prune = repository->restic;
     struct buf ids = {0};
-    int rc;
+    int rc = 0;
 
     list_orphans(x, h, &ids);
+    if (ids.len > 0 && (rc = history_confirm(h, repository, err)) == 0) {
+        buf_clear(&ids);
+        list_orphans(x, h, &ids);
+    }
     command_line_add(&forget, "forget", NULL);
     forget.more = buf_span(&ids);
     command_line_add(&prune, "prune", NULL);
-    rc = ids.err;
-    if (rc == 0 && ids.len > 0)
+    if (rc == 0 && (rc = ids.err) == 0 && ids.len > 0)
         rc = repository_run(repository, &forget, (struct restic_listener){0}, err);
     if (rc == 0 && ids.len + n_removed > 0)
         rc = repository_run(repository, &prune, (struct restic_listener){0}, err);
@@ -204,12 +206,25 @@ static int remove_due(struct removal *r, struct err *err)
     return rc < 0 ? rc : free_space(x, x->history, n_removed, err);
 }
 
+static int choose(struct removal *r, struct err *err)
+{
+    free(r->is_due);
+    r->is_due = calloc(r->before.n + 1, sizeof(bool));
+    return r->is_due != NULL ? choose_by_rule(r, err) : -ENOMEM;
+}
+
 int expiry_run(struct expiry *x, struct err *err)
 {
-    struct removal r = {x, *x->history, calloc(x->history->n + 1, sizeof(bool))};
-    int rc = r.is_due != NULL ? choose_by_rule(&r, err) : -ENOMEM;
+    struct removal r = {.expiry = x, .before = *x->history};
+    size_t n_seen = r.before.n;
+    int rc = choose(&r, err);
 
     *x->history = (struct history){0};
+    /* Older backups matter all the more while one is unreadable. */
+    if (rc == 0 && has_due(&r))
+        rc = history_confirm(&r.before, &x->job->repository, err);
+    if (rc == 0 && r.before.n != n_seen)
+        rc = choose(&r, err);
     if (rc == 0)
         rc = remove_due(&r, err);
     history_fini(&r.before);

@@ -79,12 +79,16 @@ static int run_list(struct ctl *ctl, struct err *err)
 {
     struct repository repository = {0};
     struct history history = {0};
-    int rc = repository_configure(&repository, ctl, err);
+    int rc = repository_configure(&repository, ctl, err), confirmed = 0;
 
     if (rc == 0)
         rc = history_load(&history, &repository, err);
+    if (rc == 0 && (confirmed = history_confirm(&history, &repository, err)) != -EBADMSG)
+        rc = confirmed;
     if (rc == 0)
         rc = ctl->json ? print_json(&history) : print_table(&history);
+    if (rc == 0 && confirmed < 0)
+        rc = err_wrap(err, EXIT_ATTENTION, "the list may lack backups");
     history_fini(&history);
     repository_fini(&repository);
     return rc;

@@ -86,8 +86,13 @@ static int choose_latest(struct restore *r, uint64_t origin)
 static int choose_default(struct restore *r, struct err *err)
 {
     uint64_t own = 0;
-    int rc = choose_latest(r, 0);
+    int rc = history_confirm(&r->history, &r->repository, err);
 
+    if (rc == -EBADMSG)
+        return err_wrap(err, rc, "the last backup is unknown, so choose one with --backup");
+    if (rc < 0)
+        return rc;
+    rc = choose_latest(r, 0);
     if (rc == -EEXIST && r->path.len > 0 && offsite_read_origin(r->load.cluster, &own, NULL) == 0 &&
         choose_latest(r, own) == 0)
         return 0;
