@@ -120,6 +120,7 @@ def replace(x, who, key, data):
     """As editors save."""
     draft = f"{key}.{who.mount}"
     x.call(who, writer(data, os.O_TRUNC), draft)
+    x.check()
     x.call(who, os.rename, draft, key)
 
 
@@ -336,7 +337,8 @@ def unlock(x, handle):
     while handle.locks:
         kind = min(handle.locks)
         handle.locks.remove(kind)
-        set_lock(handle.twin, kind, None)  # an unlock that reports lost data releases the lock too
+        if not x.races:  # there the twin is the descriptor itself
+            set_lock(handle.twin, kind, None)  # an unlock that reports lost data releases the lock too
         x.call_on(handle, "root", lambda fd: set_lock(fd, kind, None))
         x.synced(handle)
 

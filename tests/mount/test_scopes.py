@@ -170,7 +170,7 @@ with Claims() as t, TokenCluster(store="memory") as c:
             eq(c.call("admin", "GET", f"/replica/team/half{i}", node=2).body, b"done")
 
     with t.claim("a revoked token gives EACCES until its file has a new one"):
-        kvctl(c, "token", "revoke", "writer")
+        kvctl(c, "token", "revoke", "writer", code=5)  # node 3 cannot confirm it
         eq(error_of((rw / "large").read_bytes), "EACCES")
         eq(error_of((rw / "denied").mkdir), "EACCES")
         assert "revoked" in refusal(f"token_file={c.file('writer')}")
