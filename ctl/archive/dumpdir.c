@@ -1,62 +1,28 @@
-/* dumpdir.c - reads the pax records itself, because libarchive drops those that it does not use. */
+/* dumpdir.c - finds the list in a member's raw headers, because libarchive drops it. */
 #include "ctl/archive/dumpdir.h"
 
 #include <errno.h>
 #include <string.h>
 
 #include "common/base/text.h"
-#include "ctl/archive/ustar.h"
+#include "ctl/archive/pax.h"
 
 #define DUMPDIR_KEYWORD "GNU.dumpdir="
 #define DUMPDIR_TYPE 'D'
-#define PAX_TYPES "xX"
-#define PRECEDING_TYPES PAX_TYPES "gAKLV" /* of the headers that another one follows */
 
 static bool is_one_of(uint8_t letter, const char *letters)
 {
     return letter != 0 && strchr(letters, letter) != NULL;
 }
 
-/* Each record is "LENGTH KEYWORD=VALUE\n", and LENGTH counts all of that. */
-static enum dumpdir_place find_in_records(struct span records, struct span *list)
-{
-    while (records.len > 0) {
-        struct span rest = records;
-        struct span digits = text_until(&rest, ' ');
-        uint64_t len;
-
-        if (!text_number(digits, records.len, &len) || len < digits.len + strlen(" \n"))
-            return DUMPDIR_UNKNOWN;
-        rest.len = len - digits.len - strlen(" \n");
-        if (span_has_prefix(rest, span_str(DUMPDIR_KEYWORD))) {
-            *list = text_from(rest, strlen(DUMPDIR_KEYWORD));
-            return DUMPDIR_IN_HEADER;
-        }
-        records = text_from(records, len);
-    }
-    return DUMPDIR_NONE;
-}
-
 enum dumpdir_place dumpdir_find(struct span headers, struct span *list)
 {
-    struct cursor c = cursor_of(headers);
-    enum dumpdir_place place = DUMPDIR_NONE;
+    uint8_t type;
+    int rc = pax_find(headers, DUMPDIR_KEYWORD, list, &type);
 
-    while (place == DUMPDIR_NONE) {
-        struct span block = cursor_bytes(&c, TAR_BLOCK_LEN), body;
-        uint8_t type;
-
-        if (c.err < 0)
-            return DUMPDIR_UNKNOWN;
-        type = block.data[USTAR_TYPE];
-        if (!is_one_of(type, PRECEDING_TYPES))
-            return type == DUMPDIR_TYPE ? DUMPDIR_IN_DATA : DUMPDIR_NONE;
-        body = cursor_bytes(&c, ustar_size(block.data));
-        (void)cursor_bytes(&c, ustar_padding(body.len));
-        if (is_one_of(type, PAX_TYPES))
-            place = find_in_records(body, list);
-    }
-    return place;
+    if (rc != 0)
+        return rc == 1 ? DUMPDIR_IN_HEADER : DUMPDIR_UNKNOWN;
+    return type == DUMPDIR_TYPE ? DUMPDIR_IN_DATA : DUMPDIR_NONE;
 }
 
 /* Each entry is a letter, a name and a NUL. Another NUL ends the list. */

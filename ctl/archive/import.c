@@ -3,12 +3,15 @@
 
 #include <archive.h>
 #include <archive_entry.h>
+#include <ctype.h>
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
 #include "ctl/archive/import_acl.h"
+#include "ctl/archive/pax.h"
 
 /* Finds the key that the path has in a mount; it is empty for the root. */
 static int key_of_path(struct buf *key, const char *path, bool is_dir, struct err *err)
@@ -39,16 +42,41 @@ static int key_of_path(struct buf *key, const char *path, bool is_dir, struct er
     return rc == -ENAMETOOLONG ? err_set(err, -EBADMSG, "the path is too long") : rc;
 }
 
-static int64_t to_ns(time_t s, long ns)
+/* libarchive adds the fraction of a time before 1970, and loses the sign of "-0.5". */
+static void correct_negative(struct span headers, const char *keyword, struct timespec *t)
 {
-    int64_t total;
+    struct span text, seconds;
+    uint64_t s;
+    uint8_t type;
 
-    if (__builtin_mul_overflow(s, NS_PER_S, &total) || __builtin_add_overflow(total, ns, &total))
-        return s < 0 ? INT64_MIN : INT64_MAX;
-    return total;
+    if (pax_find(headers, keyword, &text, &type) != 1 || !span_has_prefix(text, span_str("-")))
+        return;
+    text = text_from(text, 1);
+    seconds = text_until(&text, '.');
+    if (!text_number(seconds, INT64_MAX, &s))
+        return;
+    *t = (struct timespec){.tv_sec = -(time_t)s};
+    for (long i = 0, unit = NS_PER_S / 10; (size_t)i < text.len && isdigit(text.data[i]); i++) {
+        t->tv_nsec -= (text.data[i] - '0') * unit;
+        unit /= 10;
+    }
 }
 
-static int import_stat(struct archive_entry *entry, struct record *rec, struct err *err)
+static int64_t to_ns(struct import *im, const char *keyword, time_t s, long ns)
+{
+    struct timespec t = {s, ns};
+    int64_t total;
+
+    correct_negative(im->headers, keyword, &t);
+    if (!__builtin_mul_overflow(t.tv_sec, NS_PER_S, &total) &&
+        !__builtin_add_overflow(total, t.tv_nsec, &total))
+        return total;
+    err_set(&im->lost, 0, "a time outside the years 1678 to 2262");
+    return t.tv_sec < 0 ? INT64_MIN : INT64_MAX;
+}
+
+static int import_stat(struct import *im, struct archive_entry *entry, struct record *rec,
+                       struct err *err)
 {
     uint64_t uid = archive_entry_uid(entry), gid = archive_entry_gid(entry);
 
@@ -59,12 +87,15 @@ static int import_stat(struct archive_entry *entry, struct record *rec, struct e
     rec->uid = (uint32_t)uid;
     rec->gid = (uint32_t)gid;
     rec->rdev = archive_entry_rdev(entry);
-    rec->mtime_ns = to_ns(archive_entry_mtime(entry), archive_entry_mtime_nsec(entry));
+    rec->mtime_ns =
+        to_ns(im, "mtime=", archive_entry_mtime(entry), archive_entry_mtime_nsec(entry));
     rec->ctime_ns = rec->atime_ns = rec->mtime_ns;
     if (archive_entry_ctime_is_set(entry))
-        rec->ctime_ns = to_ns(archive_entry_ctime(entry), archive_entry_ctime_nsec(entry));
+        rec->ctime_ns =
+            to_ns(im, "ctime=", archive_entry_ctime(entry), archive_entry_ctime_nsec(entry));
     if (archive_entry_atime_is_set(entry))
-        rec->atime_ns = to_ns(archive_entry_atime(entry), archive_entry_atime_nsec(entry));
+        rec->atime_ns =
+            to_ns(im, "atime=", archive_entry_atime(entry), archive_entry_atime_nsec(entry));
     return 0;
 }
 
@@ -109,7 +140,6 @@ static int import_attrs(struct import *im, struct archive_entry *entry, struct r
     int rc;
 
     buf_clear(&im->attrs);
-    im->lost = (struct err){0};
     if (flags != NULL)
         err_set(&im->lost, 0, "the file flags %s", flags);
     rc = import_xattrs(im, entry, err);
@@ -124,8 +154,10 @@ int import_member(struct import *im, struct archive_entry *entry, struct tar_mem
 {
     const char *path = archive_entry_pathname(entry), *hardlink = archive_entry_hardlink(entry);
     const char *target = archive_entry_symlink(entry);
-    int rc = import_stat(entry, &m->rec, err);
+    int rc;
 
+    im->lost = (struct err){0};
+    rc = import_stat(im, entry, &m->rec, err);
     if (rc == 0)
         rc = import_attrs(im, entry, &m->rec, err);
     if (rc == 0)
@@ -142,6 +174,9 @@ int import_member(struct import *im, struct archive_entry *entry, struct tar_mem
     }
     m->key = buf_span(&im->key);
     m->is_imported = true;
+    if (archive_entry_filetype(entry) == 0 && hardlink == NULL) /* tar's type M */
+        m->refusal = "it is continued from another volume; unpack all volumes on a mount with "
+                     "'tar -M -x'";
     m->lost = span_str(im->lost.msg);
     if (m->key.len == 0) {
         m->key = span_str(ROOT_KEY);

@@ -11,6 +11,7 @@ struct archive_entry;
 struct import {
     struct buf key, copy_of, attrs;
     struct err lost;
+    struct span headers; /* the caller sets this to the entry's raw headers, if it has them */
 };
 
 /*

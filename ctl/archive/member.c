@@ -11,6 +11,7 @@
 
 #include "common/base/base64.h"
 #include "common/base/hash.h"
+#include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/overwrite.h"
 #include "common/proto/keypath.h"
 
@@ -44,6 +45,12 @@ struct record member_without_value(const struct record *dir)
         .expires_ns = dir->expires_ns,
         .attrs = dir->attrs,
     };
+}
+
+bool member_has_acl(const struct record *rec)
+{
+    return xattr_find(rec->attrs, ACL_ACCESS_ATTR, NULL) ||
+           xattr_find(rec->attrs, ACL_DEFAULT_ATTR, NULL);
 }
 
 static bool is_users_xattr(struct span name)

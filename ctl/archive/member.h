@@ -21,6 +21,7 @@
 #define SETTINGS_XATTR "kvfs.settings"
 #define SETTINGS_LEN_MAX (384u << 10) /* libarchive reads no header over 1 MiB */
 #define TRAILER_MAGIC "kvfs backup xxh3="
+#define TRAILER_TEXT_LEN (sizeof(TRAILER_MAGIC) + 16) /* with the digits and a newline */
 #define NS_PER_S 1000000000
 
 /* All bytes are borrowed. */
@@ -36,9 +37,11 @@ struct tar_member {
     struct span digests;
     bool is_above;        /* a directory that is no part of the backup, but has its keys inside */
     bool is_substitute;   /* see member_substitute() */
+    bool is_shadowed;     /* the backup also has a directory of its name */
     struct span lost;     /* unless empty, names something of the member that a key cannot have */
     struct span settings; /* of the cluster, in the first member of a full backup; else empty */
     bool is_imported;     /* the archive is no backup */
+    const char *refusal;  /* unless NULL, why it cannot be restored */
     bool has_dumpdir;     /* it is a directory of `tar -g`, whose names are in ... */
     struct span dumpdir;  /* ... this list, which may be malformed */
     bool has_prefix;      /* it is the first member of a backup, which is of ... */
@@ -51,6 +54,7 @@ bool member_is_root(struct span key, const struct record *rec);
 struct tar_member member_substitute(struct span key);
 /* Returns the directory's record without the value that HTTP may have given its marker. */
 struct record member_without_value(const struct record *dir);
+bool member_has_acl(const struct record *rec); /* of either kind */
 /* True for the attributes that users can set. Others are bookkeeping of one cluster. */
 bool member_keeps_attr(enum attr_kind kind, struct span name, struct span value);
 /* Returns the device number without the inode number that shares its field. */

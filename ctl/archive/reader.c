@@ -59,6 +59,7 @@ struct reader {
 
     struct frames frames;
     uint64_t n_damaged;
+    struct buf path;     /* that the member should have */
     struct buf last_key; /* that was returned, and so were the directories above it */
 };
 
@@ -102,18 +103,30 @@ uint64_t reader_gaps(const struct reader *r, struct span *keys)
     return n;
 }
 
+/* After a fatal error, libarchive no longer tells where the header began. */
 static int corrupt(struct reader *r, const char *why)
 {
+    int64_t at = archive_read_header_position(r->archive);
+
     return err_set(r->err, -EBADMSG, "the archive is corrupt at byte %" PRIu64 ": %s",
-                   r->archive_start + (uint64_t)archive_read_header_position(r->archive),
+                   r->archive_start +
+                       (uint64_t)(at >= 0 ? at : archive_filter_bytes(r->archive, 0)),
                    why != NULL ? why : "bad header");
 }
 
 /* Explains why libarchive cannot go on. */
 static int fail(struct reader *r)
 {
-    return r->is_starved ? tar_input_fail(&r->in, r->err)
-                         : corrupt(r, archive_error_string(r->archive));
+    const char *why = archive_error_string(r->archive);
+
+    if (r->is_starved)
+        return tar_input_fail(&r->in, r->err);
+    if (why != NULL && strstr(why, "Special header too large") != NULL)
+        return err_set(r->err, -EBADMSG,
+                       "this version of libarchive reads no header over 1 MiB, such as the list "
+                       "that 'tar -g' makes of a large directory; create the archive with "
+                       "--format=gnu, or unpack it on a mount");
+    return corrupt(r, why);
 }
 
 static int not_an_archive(struct reader *r)
@@ -165,7 +178,8 @@ static int detect_format(struct reader *r)
     struct span first = tar_input_peek(&r->in, TAR_BLOCK_LEN);
 
     r->state = BETWEEN_FRAMES;
-    if (first.len == TAR_BLOCK_LEN && label_is_present(first.data))
+    r->in.is_backup = first.len == TAR_BLOCK_LEN && label_is_present(first.data);
+    if (r->in.is_backup)
         return 0;
     if (first.len == TAR_BLOCK_LEN && ustar_is_header(first.data)) {
         r->state = WITHOUT_LABELS;
@@ -216,12 +230,18 @@ void reader_free(struct reader *r)
     buf_fini(&r->storage);
     buf_fini(&r->digests);
     buf_fini(&r->prefix);
+    buf_fini(&r->path);
     buf_fini(&r->last_key);
     import_fini(&r->import);
     free(r);
 }
 
 /* --- members ---------------------------------------------------------------------------------- */
+
+static int shown_len(struct span name)
+{
+    return (int)min_u64(name.len, NAME_SHOWN_MAX);
+}
 
 static bool find_xattr(struct archive_entry *entry, const char *wanted, struct span *value)
 {
@@ -231,6 +251,38 @@ static bool find_xattr(struct archive_entry *entry, const char *wanted, struct s
         if (span_eq(name, span_str(wanted)))
             return true;
     return false;
+}
+
+static struct span without_suffix(struct span text, const char *suffix)
+{
+    size_t len = text.len - min_u64(text.len, strlen(suffix));
+
+    return span_eq(text_from(text, len), span_str(suffix)) ? span_of(text.data, len) : text;
+}
+
+/* Notes what the member's path tells. A program may have changed that, and kept MEMBER_XATTR. */
+static int check_path(struct reader *r, const char *text)
+{
+    struct tar_member *m = &r->member;
+    struct span path = without_suffix(span_str(text != NULL ? text : ""), "/"), name;
+
+    if (span_has_prefix(path, span_str("./")))
+        path = text_from(path, strlen("./"));
+    name = without_suffix(path, "/" KEY_SHADOWED);
+    m->is_shadowed = name.len < path.len;
+    if (span_has_prefix(path, span_str(KEY_SHADOWED "/"))) { /* a spare path, which tells nothing */
+        m->is_shadowed = !key_is_marker(m->key);
+        return 0;
+    }
+    buf_clear(&r->path);
+    key_to_path(&r->path, m->key);
+    if (r->path.err < 0 || r->state != WITHOUT_LABELS || span_eq(name, buf_span(&r->path)) ||
+        (member_is_root(m->key, &m->rec) && span_eq(name, span_str("."))))
+        return r->path.err;
+    return err_set(r->err, -EBADMSG,
+                   "the backup was edited: its member '%.*s' was saved as '%.*s'; unpack it on a "
+                   "mount with tar",
+                   shown_len(path), path.data, shown_len(m->key), m->key.data);
 }
 
 static int decode_member(struct reader *r, struct archive_entry *entry, struct span text)
@@ -245,6 +297,9 @@ static int decode_member(struct reader *r, struct archive_entry *entry, struct s
         rc = -EBADMSG;
     if (rc < 0)
         return rc == -EBADMSG ? corrupt(r, "bad " MEMBER_XATTR) : rc;
+    rc = check_path(r, archive_entry_pathname(entry));
+    if (rc < 0)
+        return rc;
     m->is_above = (key_is_marker(m->key) || member_is_root(m->key, &m->rec)) && m->rec.size == 0 &&
                   find_xattr(entry, ABOVE_XATTR, &text);
     if (find_xattr(entry, SETTINGS_XATTR, &text))
@@ -351,6 +406,7 @@ static int next_without_labels(struct reader *r, struct tar_member *out)
 
         if (status == ARCHIVE_EOF)
             return check_end(r);
+        r->import.headers = headers;
         if (status == ARCHIVE_OK || status == ARCHIVE_WARN)
             rc = take_header(r, entry, status);
         else
@@ -385,11 +441,6 @@ static int next_data(struct reader *r, uint64_t *offset, struct span *bytes)
 }
 
 /* --- members with labels ---------------------------------------------------------------------- */
-
-static int shown_len(struct span name)
-{
-    return (int)min_u64(name.len, NAME_SHOWN_MAX);
-}
 
 static int report_bad_data(struct reader *r)
 {

@@ -1,4 +1,4 @@
-/* tar_input.c - holds back the last block that was read, since it may be the trailer. */
+/* tar_input.c - holds back the end of what was read, since it may be the trailer and padding. */
 #include "ctl/archive/tar_input.h"
 
 #include <errno.h>
@@ -11,6 +11,7 @@
 #include "ctl/archive/member.h"
 
 #define READ_LEN (256U << 10)
+#define PADDING_LEN_MAX (64U << 20) /* more than any tape's block */
 
 int tar_input_init(struct tar_input *in, int fd)
 {
@@ -26,23 +27,55 @@ void tar_input_fini(struct tar_input *in)
 
 static size_t n_available(const struct tar_input *in)
 {
-    size_t n = in->buffer.len - in->n_taken;
-
-    return in->state == INPUT_OPEN ? n - min_u64(n, TAR_BLOCK_LEN) : n;
+    return in->n_released - in->n_taken;
 }
 
+/* Makes the buffer available up to `end`. */
+static void release(struct tar_input *in, size_t end)
+{
+    if (end <= in->n_released)
+        return;
+    hash_stream_add(in->checksum, span_of(in->buffer.data + in->n_released, end - in->n_released));
+    in->n_released = end;
+}
+
+static bool has_magic_at(const struct tar_input *in, size_t at)
+{
+    return span_has_prefix(span_of(in->buffer.data + at, in->buffer.len - at),
+                           span_str(TRAILER_MAGIC));
+}
+
+/* Returns where the trailer begins if the input ends now: in the last block, or before zeros. */
+static size_t find_trailer(const struct tar_input *in)
+{
+    size_t len = in->buffer.len, last = len - min_u64(len - in->n_released, TAR_BLOCK_LEN);
+    uint64_t back = in->n_zeros + TRAILER_TEXT_LEN;
+
+    if (back > len - in->n_released || back > PADDING_LEN_MAX || !has_magic_at(in, len - back))
+        return last;
+    return min_u64(len - back, last);
+}
+
+/* In another archive, a trailer before zeros may be that of a backup that it has as a file. */
 static void end_input(struct tar_input *in)
 {
-    struct buf *b = &in->buffer;
+    size_t at = in->n_released, len = in->buffer.len - at;
 
-    in->state = INPUT_ENDED;
-    if (b->len < TAR_BLOCK_LEN)
-        return;
-    memcpy(in->trailer, b->data + b->len - TAR_BLOCK_LEN, TAR_BLOCK_LEN);
-    if (span_has_prefix(span_of(in->trailer, TAR_BLOCK_LEN), span_str(TRAILER_MAGIC))) {
-        b->len -= TAR_BLOCK_LEN;
+    if (len >= TAR_BLOCK_LEN && has_magic_at(in, at)) {
+        memcpy(in->trailer, in->buffer.data + at, TAR_BLOCK_LEN);
         in->state = INPUT_ENDED_IN_TRAILER;
+        if (len == TAR_BLOCK_LEN || in->is_backup || tar_input_matches_trailer(in))
+            return;
     }
+    in->state = INPUT_ENDED;
+    release(in, in->buffer.len);
+}
+
+static size_t without_zeros(const uint8_t *bytes, size_t len)
+{
+    while (len > 0 && bytes[len - 1] == 0)
+        len--;
+    return len;
 }
 
 static void read_more(struct tar_input *in)
@@ -52,17 +85,24 @@ static void read_more(struct tar_input *in)
     ssize_t n;
 
     b->len -= in->n_taken;
-    memmove(b->data, b->data + in->n_taken, b->len);
+    if (in->n_taken > 0)
+        memmove(b->data, b->data + in->n_taken, b->len);
+    in->n_released -= in->n_taken;
     in->n_taken = 0;
     room = buf_reserve(b, READ_LEN);
     n = room != NULL ? TEMP_FAILURE_RETRY(read(in->fd, room, READ_LEN)) : -1;
     if (n < 0) {
         in->read_errno = room != NULL ? errno : ENOMEM;
         in->state = INPUT_FAILED;
+        release(in, b->len);
     } else if (n == 0) {
         end_input(in);
     } else {
+        size_t end = without_zeros(room, (size_t)n);
+
+        in->n_zeros = (end == 0 ? in->n_zeros : 0) + (size_t)n - end;
         b->len += (size_t)n;
+        release(in, find_trailer(in));
     }
 }
 
@@ -76,14 +116,12 @@ struct span tar_input_peek(struct tar_input *in, size_t len)
 struct span tar_input_take(struct tar_input *in, uint64_t len)
 {
     struct span bytes = tar_input_peek(in, len > 0);
-    size_t end = min_u64(len, n_available(in));
+    size_t end;
 
-    bytes.len = end;
-    while (end > 0 && bytes.data[end - 1] == 0)
-        end--;
+    bytes.len = min_u64(len, n_available(in));
+    end = without_zeros(bytes.data, bytes.len);
     if (end > 0)
         in->zeros_from = in->position + end;
-    hash_stream_add(in->checksum, bytes);
     in->position += bytes.len;
     in->n_taken += bytes.len;
     return bytes;

@@ -12,12 +12,14 @@ struct tar_input {
     uint64_t position;   /* bytes taken */
     uint64_t zeros_from; /* the bytes taken from here on are all zero */
     enum { INPUT_OPEN, INPUT_ENDED, INPUT_ENDED_IN_TRAILER, INPUT_FAILED } state;
+    bool is_backup; /* the caller sets this if there must be a trailer */
 
     /* Private: */
     int fd, read_errno;
     struct hash_stream *checksum;
     struct buf buffer;
-    size_t n_taken; /* of the buffer */
+    size_t n_taken, n_released; /* of the buffer; the latter are in the checksum */
+    uint64_t n_zeros;           /* at the end of what was read */
     char trailer[TAR_BLOCK_LEN];
 };
 
@@ -28,7 +30,7 @@ void tar_input_fini(struct tar_input *in);
 struct span tar_input_peek(struct tar_input *in, size_t len);
 /* The same, but moves on, and may return fewer than `len` unless they were peeked at. */
 struct span tar_input_take(struct tar_input *in, uint64_t len);
-/* True if there is a trailer, and it has the checksum of the bytes taken. */
+/* True if there is a trailer, and it has the checksum of the bytes before it. */
 bool tar_input_matches_trailer(const struct tar_input *in);
 /* Explains why the input has ended too soon. Returns -EBADMSG, or -EIO after a read error. */
 int tar_input_fail(const struct tar_input *in, struct err *err);

@@ -18,6 +18,7 @@
 #include "common/proto/key_class.h"
 #include "ctl/archive/member.h"
 #include "ctl/backup/deleter.h"
+#include "ctl/backup/placement.h"
 #include "ctl/base/output.h"
 
 #define N_NAMED_MAX 20u
@@ -305,10 +306,14 @@ int leftovers_finish(struct leftovers *l, struct key_selection range, bool is_wh
     if (!l->has_keys)
         return 0;
     is_whole &= load->n_damaged + load->n_missing + load->n_reserved + load->n_broken_links == 0;
+    is_whole &= load->n_refused == 0;
     s.deletes = load->deletes && is_whole;
     deleter_init(&s.deleter, load->cluster, on_deleted, &s, load->err);
     rc = sweep_range(&s, range);
     buf_fini(&s.directories);
+    if (rc == 0)
+        rc = placement_withdraw(load);
+    buf_fini(&load->hidden);
     if (rc < 0 && s.deletes && load->mode == LOAD_STORE)
         return err_wrap(load->err, rc,
                         "the keys are restored, but --delete failed after deleting %" PRIu64,

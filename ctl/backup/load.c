@@ -29,6 +29,12 @@ void load_preview(struct load *load, struct span key, uint64_t n_bytes)
         output_line("%.*s", (int)key.len, key.data);
 }
 
+void load_refuse(struct load *load, struct span key, const char *reason)
+{
+    output_warn("refused '%.*s': %s", (int)key.len, key.data, reason);
+    load->n_refused++;
+}
+
 static int print_counts(const struct load *load, bool json, const char *verb)
 {
     struct json j = {.out = &(struct buf){0}};
@@ -64,6 +70,8 @@ static int print_counts(const struct load *load, bool json, const char *verb)
         field_number(&j, "deleted", load->n_deleted);
     if (load->n_left > 0)
         field_number(&j, "left", load->n_left);
+    if (load->n_refused > 0)
+        field_number(&j, "refused", load->n_refused);
     if (load->n_damaged > 0)
         field_number(&j, "damaged", load->n_damaged);
     if (load->n_missing > 0)
@@ -88,6 +96,8 @@ int load_report(const struct load *load, bool json, const char *verb)
         return err_set(load->err, EXIT_FAILED, "the backup is damaged; check each restored file");
     if (load->n_damaged > 0)
         return err_set(load->err, EXIT_FAILED, "damaged keys: %" PRIu64, load->n_damaged);
+    if (load->n_refused > 0)
+        return err_set(load->err, EXIT_FAILED, "members refused: %" PRIu64, load->n_refused);
     if (load->n_reserved > 0)
         return err_set(load->err, EXIT_FAILED,
                        "members skipped for a reserved name: %" PRIu64

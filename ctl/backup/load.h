@@ -21,7 +21,11 @@ struct load {
     enum load_mode mode;
     struct progress *progress; /* counts what is stored */
     struct err *err;
+    bool has_saved_prefix;   /* the backup has all keys that begin with ... */
+    size_t saved_prefix_len; /* ... so many bytes of its own keys */
 
+    struct buf hidden;  /* keys that await placement_withdraw(), each as by buf_bytes16() */
+    uint64_t n_refused; /* members */
     uint64_t n_existing, n_broken_links, n_expired, n_incomplete;
     uint64_t n_deleted, n_left; /* of the keys that the backup lacks */
     int64_t last_change_ns;     /* the latest ctime that verify has found; 0: none */
@@ -50,6 +54,8 @@ void load_read_options(struct load *load, const struct ctl *ctl);
 enum load_mode load_mode_of(const struct ctl *ctl);
 /* In a dry run, takes the place of storing a key. */
 void load_preview(struct load *load, struct span key, uint64_t n_bytes);
+/* Names a member that is left out, and makes the restore fail in the end. */
+void load_refuse(struct load *load, struct span key, const char *reason);
 /* Prints the result. Returns the command's exit code, or -errno. */
 int load_report(const struct load *load, bool json, const char *verb);
 

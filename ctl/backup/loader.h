@@ -1,5 +1,5 @@
 /*
- * loader.h - stores the members of a backup as keys, wherever they come from. One thread; calls
+ * loader.h - stores the members of an archive or an off-site backup as keys. One thread; calls
  * block, and return 0 or -errno with a text in load->err.
  */
 #ifndef KVFS_CTL_BACKUP_LOADER_H
@@ -13,9 +13,11 @@ struct loader;
 int loader_new(struct load *load, struct loader **out); /* borrows *load */
 /*
  * Reads the value if it is needed, and begins to store the member. If the value's source fails, the
- * key stays as it is, and further members may follow.
+ * key stays as it is, and further members may follow. A dry run accepts the value {0}.
  */
 int loader_add(struct loader *l, const struct tar_member *m, struct value_source value);
+/* In place of loader_add(), for a member whose key the caller has found to exist. */
+int loader_skip(struct loader *l, const struct tar_member *m);
 /* Waits for the writes, and frees the loader. Returns their error, unless rc is one already. */
 int loader_finish(struct loader *l, int rc);
 

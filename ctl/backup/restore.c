@@ -91,7 +91,10 @@ static int verify_and_date_member(struct restore *r, const struct tar_member *m)
 {
     if (!m->is_substitute && m->rec.ctime_ns > r->load.last_change_ns)
         r->load.last_change_ns = m->rec.ctime_ns;
-    return verify_member(r, m);
+    if (m->refusal == NULL)
+        return verify_member(r, m);
+    load_refuse(&r->load, m->key, m->refusal);
+    return 0;
 }
 
 /* Returns 0 for what is not a regular file. */

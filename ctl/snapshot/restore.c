@@ -8,6 +8,7 @@
 #include "common/cluster/tenancies.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
+#include "ctl/backup/placement.h"
 #include "ctl/backup/saved_range.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
@@ -150,6 +151,8 @@ static int plan_and_restore(struct ctl *ctl, struct restoration *r, struct err *
     if (rc == 0)
         rc = differences_visit(&r->compare, err);
     progress_end(&r->progress);
+    if (rc == 0 && r->counts[DIFF_MISSING] > 0)
+        rc = placement_check_range(ctl->cluster, r->compare.prefix, err);
     if (rc < 0)
         return err_wrap(err, rc, "nothing was changed");
     if (!ctl->json)

@@ -74,7 +74,7 @@ def test_only_what_the_lists_lack_is_deleted(cluster, tmp_path, form, top):
         (server.top / "p" / name).unlink()
     later = server.archive("--exclude=skipped", top=top)
 
-    assert b"same" not in restore(cluster, later, "--overwrite").stderr
+    assert b"same" not in restore(cluster, later, "--overwrite", code=1).stderr  # for p/to-file
     restore(cluster, later, "--delete")
     server.check(cluster)
     assert {"p/same", "p/skipped/sub/a"} <= stored(cluster).keys()

@@ -129,7 +129,8 @@ def test_a_backup_covers_its_own_prefix(cluster, source, options):
     store(cluster, "logs/2026-01", "logs/2026-02")
     kvctl(cluster, "snapshot", "create", "s", "--prefix=logs/")
     saved = backup(cluster, *source)
-    store(cluster, "logs", "logs/2027-01", "logs2/a", "z")
+    store(cluster, "logs/2027-01", "logs2/a", "z")
+    assert cluster.http("PUT", "/kv/logs", b"hidden").status == 201
     restore(cluster, saved, "--delete", *options)
     assert keys(cluster) == {"logs", "logs/2026-01", "logs/2026-02", "logs2/a", "z"}
 

@@ -222,6 +222,30 @@ static bool is_harmless_to_download(const struct restore_items *s, const struct 
            it->file.path.len < PATH_MAX / 2;
 }
 
+/* A listed file at its own path has no directory beside it. Otherwise only the manifest knows. */
+static int find_shadow(struct restore_items *s, struct item *it)
+{
+    struct tar_member *m = &it->entry.member;
+    FILE *manifest = s->contents->manifest;
+    struct manifest_entry below = {0};
+    struct buf dir = {0};
+    off_t position;
+    int rc;
+
+    if (key_is_marker(m->key) || (it->source == FROM_FILE && !it->file.is_out_of_order))
+        return 0;
+    position = ftello(manifest);
+    buf_add_span(&dir, m->key);
+    buf_u8(&dir, '/');
+    rc = dir.err < 0 ? dir.err : manifest_seek(manifest, buf_span(&dir));
+    if (rc == 0)
+        rc = manifest_next(manifest, &below);
+    m->is_shadowed = rc == 1 && span_has_prefix(below.member.key, buf_span(&dir));
+    manifest_entry_fini(&below);
+    buf_fini(&dir);
+    return rc >= 0 && fseeko(manifest, position, SEEK_SET) < 0 ? -errno : rc < 0 ? rc : 0;
+}
+
 static int fill_item(struct restore_items *s, struct item *it)
 {
     struct tar_member *m = &it->entry.member;
@@ -234,6 +258,8 @@ static int fill_item(struct restore_items *s, struct item *it)
     buf_add_span(&it->key, m->key);
     if (rc == 0)
         rc = it->key.err < 0 ? it->key.err : find_source(s, it);
+    if (rc == 0)
+        rc = find_shadow(s, it);
     it->file.state = is_harmless_to_download(s, it) ? FILE_INCIDENTAL : FILE_UNWANTED;
     if (rc == 0 && (key_error = key_check(buf_span(&it->key))) < 0)
         item_set_unreadable(it, strerror(-key_error));
@@ -278,8 +304,8 @@ static int read_ahead(struct restore_items *s)
         struct item *it = calloc(1, sizeof(*it));
 
         rc = it != NULL ? next_entry(s, it) : -ENOMEM;
-        if (rc == 1 && fill_item(s, it) < 0)
-            rc = -ENOMEM;
+        if (rc == 1 && (rc = fill_item(s, it)) == 0)
+            rc = 1;
         if (rc == 1)
             start_probe(s, it);
         else

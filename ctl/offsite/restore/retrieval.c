@@ -129,11 +129,19 @@ static void discard_batch(struct batch *b)
 
 /* --- importing --- */
 
+static struct tar_member member_of(const struct item *it)
+{
+    struct tar_member m = it->entry.member;
+
+    m.key = buf_span(&it->key);
+    return m;
+}
+
 static int load_item(struct retrieval *r, const struct batch *b, struct item *it)
 {
     struct span first_name = {0};
     struct item_value value;
-    struct tar_member m;
+    struct tar_member m = member_of(it);
     int rc;
 
     if (it->source == FROM_LINK &&
@@ -141,16 +149,12 @@ static int load_item(struct retrieval *r, const struct batch *b, struct item *it
         item_set_unreadable(it, "it is another name of a file that cannot be restored");
         return 0;
     }
-    if (r->load->mode != LOAD_STORE) {
-        if (!it->entry.member.is_above)
-            load_preview(r->load, buf_span(&it->key),
-                         first_name.len == 0 ? it->entry.member.rec.size : 0);
-        return 0;
-    }
-    rc = item_value_open(&value, it, b, r->load);
-    m = it->entry.member;
-    m.key = buf_span(&it->key);
     m.copy_of = first_name;
+    if (r->load->mode != LOAD_STORE)
+        return loader_add(r->loader, &m, (struct value_source){0});
+    rc = item_value_open(&value, it, b, r->load);
+    m.rec = it->entry.member.rec;
+    m.digests = it->entry.member.digests;
     rc = rc < 0 ? output_blame_key(r->load->err, rc, m.key)
                 : loader_add(r->loader, &m, item_value_source(&value));
     item_value_close(&value);
@@ -160,6 +164,7 @@ static int load_item(struct retrieval *r, const struct batch *b, struct item *it
 static int count_item(struct retrieval *r, const struct item *it)
 {
     struct span key = buf_span(&it->key), reason = buf_span(&it->file.reason);
+    struct tar_member m = member_of(it);
 
     if (!it->entry.member.is_above && leftovers_note(&r->leftovers, key) < 0)
         return -ENOMEM;
@@ -175,6 +180,8 @@ static int count_item(struct retrieval *r, const struct item *it)
         return 0;
     case ITEM_EXISTS:
         r->load->n_existing++;
+        if (loader_skip(r->loader, &m) < 0)
+            return -ENOMEM;
         break;
     case ITEM_WANTED:
         break;
@@ -279,6 +286,9 @@ int retrieve_keys(const struct retrieval_args *args, struct load *load)
     int rc = workspace_open(&r.workspace, load->err);
 
     lost_files_init(&r.lost);
+    load->has_saved_prefix = args->scope.backup->kind == BACKUP_COMPLETE;
+    load->saved_prefix_len =
+        args->scope.into.len + max_u64(args->scope.backup->prefix.len, args->scope.path.len);
     r.source =
         (struct batch_source){args->repository, args->scope.backup->id, r.workspace.path, &r.lost};
     if (rc == 0)

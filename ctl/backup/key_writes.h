@@ -1,0 +1,60 @@
+/*
+ * key_writes.h - the writes of any restore, many at a time. One thread; calls block, and return 0
+ * or -errno with a text in err, which may be that of an earlier change.
+ *
+ * As in tar, a key replaces a name and never writes through it to the file's other names. It is
+ * stored only after the earlier changes of the directories above it.
+ */
+#ifndef KVFS_CTL_BACKUP_KEY_WRITES_H
+#define KVFS_CTL_BACKUP_KEY_WRITES_H
+
+#include "common/client/cut/cut.h"
+#include "common/cluster/cluster.h"
+
+enum change_kind {
+    CHANGE_CREATE, /* ends with -EEXIST if the key exists */
+    CHANGE_REPLACE,
+    CHANGE_UPDATE, /* a directory keeps its number, and the attributes that `rec` does not set */
+    CHANGE_DELETE,
+};
+
+/* key_writes_add() copies all that this borrows. */
+struct key_change {
+    enum change_kind kind;
+    struct span key;
+    struct record rec;   /* as in tar_member, but with the inode number */
+    struct span digests; /* as in tar_member */
+    uint64_t kept_rdev;  /* which the key keeps instead of rec.rdev, if it still has that */
+    /* At most one of these gives the value: */
+    struct buf *extents;         /* as in upload.h; it takes them */
+    const struct cut_row *saved; /* a key of a snapshot */
+    struct link_args link;       /* with `from`, the key becomes a hard link; `to` is not read */
+    /* For on_end(): */
+    unsigned tag;
+    uint64_t n_bytes;
+};
+
+/* Pointers are borrowed. */
+struct key_writes_opts {
+    struct cluster *cluster;
+    struct err *err;
+    /* Takes the result of a change, without its value. Returns 0 to go on, or an error. */
+    int (*on_end)(void *ctx, const struct key_change *c, int rc);
+    void *ctx;
+    bool exempt;       /* as in write_args */
+    bool renews_ctime; /* instead of taking that of `rec` */
+};
+
+struct key_writes;
+
+int key_writes_new(const struct key_writes_opts *opts, struct key_writes **out);
+/* Call key_writes_wait() first. Accepts NULL. */
+void key_writes_free(struct key_writes *w);
+/* Waits for room, and for all changes of the key, of links to it and of the directories above. */
+int key_writes_await(struct key_writes *w, struct span key);
+/* Awaits the change's keys, and begins it. */
+int key_writes_add(struct key_writes *w, const struct key_change *c);
+/* Waits for all changes. Returns their first error, unless rc is one already. */
+int key_writes_wait(struct key_writes *w, int rc);
+
+#endif
