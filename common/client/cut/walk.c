@@ -258,6 +258,15 @@ static int go_to_home(struct walk *w, struct cut_row *row, struct alias alias)
     return record_replace(&row->rec, home);
 }
 
+/* Keeps only their number, as a snapshot does, or each name would hold the ids of all others. */
+static int count_links(struct cut_row *row)
+{
+    struct record rec = row->rec.rec;
+
+    rec.links = (struct links){LINK_COPY, rec.links.group, .id = record_n_links(&rec)};
+    return record_replace(&row->rec, &rec);
+}
+
 static int resolve_alias(struct walk *w, struct cut_row *row)
 {
     int err = resolve_intent(w, row);
@@ -267,8 +276,10 @@ static int resolve_alias(struct walk *w, struct cut_row *row)
     while (err == 0) {
         struct alias alias = record_alias(&w->alias.rec);
 
-        if (cut_is_damaged(&row->rec.rec) || record_has_link(&row->rec.rec, alias.group, alias.id))
+        if (cut_is_damaged(&row->rec.rec))
             return 0;
+        if (record_has_link(&row->rec.rec, alias.group, alias.id))
+            return count_links(row);
         if (w->stop == AT_INTERNAL_HOME) /* it dangles */
             return record_replace(&row->rec, &(struct record){0});
         err = go_to_home(w, row, alias);
