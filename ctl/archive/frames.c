@@ -150,10 +150,13 @@ static enum frame_step end_frames(struct frames *f, uint64_t len)
     static const uint8_t marker[END_MARKER_LEN];
     struct span rest = buf_span(&f->skipped);
 
+    /* The trailer itself is damaged; or it has another checksum, and padding follows. */
     if (f->in->state == INPUT_ENDED && len >= END_MARKER_LEN + TAR_BLOCK_LEN &&
-        len < END_MARKER_LEN + 2 * TAR_BLOCK_LEN &&
-        span_has_prefix(rest, span_of(marker, sizeof(marker))))
-        return FRAME_END; /* the trailer itself is damaged */
+        span_has_prefix(rest, span_of(marker, sizeof(marker))) &&
+        (len < END_MARKER_LEN + 2 * TAR_BLOCK_LEN ||
+         (f->in->position - f->in->zeros_from == len - END_MARKER_LEN - TRAILER_TEXT_LEN &&
+          span_has_prefix(text_from(rest, END_MARKER_LEN), span_str(TRAILER_MAGIC)))))
+        return FRAME_END;
     if (f->in->state != INPUT_ENDED_IN_TRAILER)
         return FRAME_TRUNCATED;
     if (len <= END_MARKER_LEN)

@@ -178,8 +178,7 @@ static int detect_format(struct reader *r)
     struct span first = tar_input_peek(&r->in, TAR_BLOCK_LEN);
 
     r->state = BETWEEN_FRAMES;
-    r->in.is_backup = first.len == TAR_BLOCK_LEN && label_is_present(first.data);
-    if (r->in.is_backup)
+    if (first.len == TAR_BLOCK_LEN && label_is_present(first.data))
         return 0;
     if (first.len == TAR_BLOCK_LEN && ustar_is_header(first.data)) {
         r->state = WITHOUT_LABELS;

@@ -56,7 +56,7 @@ static size_t find_trailer(const struct tar_input *in)
     return min_u64(len - back, last);
 }
 
-/* In another archive, a trailer before zeros may be that of a backup that it has as a file. */
+/* A trailer before zeros may be that of a backup that is a file in this archive. */
 static void end_input(struct tar_input *in)
 {
     size_t at = in->n_released, len = in->buffer.len - at;
@@ -64,7 +64,7 @@ static void end_input(struct tar_input *in)
     if (len >= TAR_BLOCK_LEN && has_magic_at(in, at)) {
         memcpy(in->trailer, in->buffer.data + at, TAR_BLOCK_LEN);
         in->state = INPUT_ENDED_IN_TRAILER;
-        if (len == TAR_BLOCK_LEN || in->is_backup || tar_input_matches_trailer(in))
+        if (len == TAR_BLOCK_LEN || tar_input_matches_trailer(in))
             return;
     }
     in->state = INPUT_ENDED;

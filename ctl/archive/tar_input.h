@@ -12,7 +12,6 @@ struct tar_input {
     uint64_t position;   /* bytes taken */
     uint64_t zeros_from; /* the bytes taken from here on are all zero */
     enum { INPUT_OPEN, INPUT_ENDED, INPUT_ENDED_IN_TRAILER, INPUT_FAILED } state;
-    bool is_backup; /* the caller sets this if there must be a trailer */
 
     /* Private: */
     int fd, read_errno;
