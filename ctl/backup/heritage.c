@@ -100,7 +100,10 @@ int heritage_apply(struct heritage *h, struct tar_member *m, struct span new_dir
     if (rc < 0 || dir.mode == 0)
         return rc;
     rc = create(h, &dir, m->rec.mode, &made);
-    acl_apply_mode(&h->attrs, m->rec.mode); /* tar ends with a chmod and a chown */
+    /* tar creates with the owner's permissions, and calls chmod only if there are others. */
+    if ((m->rec.mode & ALLPERMS & ~S_IRWXU) == 0)
+        m->rec.mode = made.mode;
+    acl_apply_mode(&h->attrs, m->rec.mode);
     buf_add_span(&h->attrs, m->rec.attrs);
     m->rec.attrs = buf_span(&h->attrs);
     if (rc == -ENOSPC || h->attrs.len > ATTRS_LEN_MAX)

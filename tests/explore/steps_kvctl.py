@@ -124,6 +124,6 @@ def restore_archive(x, saved, index):
     entries = inside(saved, directory)
     existing = entries.keys() & x.oracle.entries.keys()
     if any((x.oracle.kind(key) == "dir") != (entries[key].kind == "dir") for key in existing):
-        raise StepOver  # nothing is deleted, so a key would stand beside keys below it
+        raise StepOver  # tests/mount/test_restore_like_tar.py has names of another type
     x.rig.kvctl("restore", "--prefix", f"{directory}/", "--overwrite", x.rig.cluster.dir / saved.name)
     restore_in_oracle(x, saved, directory, [key for key in entries if x.oracle.kind(key) not in ("dir", None)])

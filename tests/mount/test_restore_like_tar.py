@@ -51,7 +51,7 @@ def plant(top, seed):
             os.chown(place, 0, rng.choice((0, 70)))
             place.chmod(rng.choice((0o755, 0o750, 0o2775)))
             os.setxattr(place, "user.old", b"kept")
-            if acl := rng.choice(("", "d:u:61:rx", "u:62:r,d:g:63:rwx,d:o::-", "d:o::-")):
+            if acl := rng.choice(("", "d:u:61:rx", "u:62:r,d:g:63:rwx,d:o::-", "d:u::rx,d:o::-")):
                 subprocess.run(["setfacl", "-m", acl, place], check=True)
             continue
         if kind == "symlink":
@@ -181,5 +181,9 @@ def test_a_restore_leaves_what_tar_leaves(cluster, make_mount, tmp_path, overwri
     fresh = make_mount().path
     for seed in SEEDS:
         got, want = describe(fresh / f"kvctl/{seed}"), describe(fresh / f"tar/{seed}")
-        differences = [(n, got.get(n), want.get(n)) for n in {*got, *want} if got.get(n) != want.get(n)]
-        assert not differences, f"{listings[seed]}: {differences}"
+        if got == want:
+            del listings[seed]
+        else:
+            print(listings[seed], *(f"{name}: {got.get(name)}, but with tar {want.get(name)}"
+                                    for name in {*got, *want} if got.get(name) != want.get(name)), sep="\n    ")
+    assert not list(listings), "seeds whose trees differ"

@@ -2,12 +2,15 @@
 import io
 import json
 import os
+import pathlib
 import random
+import re
 import subprocess
 import tarfile
 
 import pytest
 
+from clusters.tokens import TokenCluster
 from features.backups import tar_of
 from features.offsite import keys_of
 from features.offsite_fixtures import empty_repository, one_node, own_repository  # noqa: F401
@@ -125,6 +128,28 @@ def test_names_are_found_among_many_keys_in_any_order(cluster):
     eq(keys_of(cluster, "d/0"), before)
 
 
+def test_a_token_needs_to_see_only_its_own_prefix(make_cluster):
+    cluster = make_cluster(TokenCluster, n=1, rf=1, store="memory")
+    cluster.start()
+    cluster.create("team", "--prefix=org/team/")
+    token = f"--token-file={cluster.file('team')}"
+    kvctl(cluster, token, "restore", "-", input=tar_of(("org/team/x", b"file")))
+    done = kvctl(cluster, token, "restore", "-", input=tar_of(("org/team/x/f", b""), ("org/team/y", b"")), code=1)
+    assert b"refused 'org/team/x/f'" in done.stderr and b"Restored 1 key" in done.stdout
+
+
+def test_looking_for_names_takes_a_request_for_each_page_of_keys(cluster):
+    def n_requests():
+        text = cluster.http("GET", "/metrics").body.decode()
+        return sum(map(int, re.findall(r'^kvfs_http_requests_total{route="replica".* (\d+)$', text, re.M)))
+
+    archive = tar_of(*((f"d/{n:04}/f", b"") for n in range(2000)))
+    kvctl(cluster, "restore", "-", input=archive)
+    before = n_requests()
+    kvctl(cluster, "restore", "-", input=archive, code=5)
+    assert 4 <= n_requests() - before <= 20
+
+
 # --- archives ---
 
 def test_a_file_that_is_continued_from_another_volume_is_refused(cluster, tmp_path):
@@ -224,3 +249,25 @@ def test_times_before_1970_are_exact_and_those_after_2262_are_reported(cluster, 
     said = kvctl(cluster, "restore", "-", input=out.getvalue(), code=5).stderr
     assert b"'d/late': cannot restore a time" in said and said.count(b"cannot restore") == 1
     eq([(mount.path / "d" / name).stat().st_mtime_ns for name in "abc"], [-1_750_000_000, -500_000_000, -86400 * 10**9])
+
+
+def test_a_backup_holds_the_links_of_a_file_only_once(cluster, tmp_path):
+    def peak_kib(prefix):
+        command = [KVCTL, "--config", cluster.config_path, "backup", f"--prefix={prefix}", "-"]
+        env = {**os.environ, "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":quarantine_size_mb=0"}
+        with subprocess.Popen(command, stdout=subprocess.PIPE, env=env) as backup:
+            backup.stdout.read(1)  # it has its first page, and waits for the pipe
+            status = pathlib.Path(f"/proc/{backup.pid}/status").read_text()
+            backup.stdout.read()
+        eq(backup.returncode, 0)
+        return int(re.search(r"VmHWM:\s*(\d+)", status)[1])
+
+    n = 2000
+    with tarfile.open(tmp_path / "links.tar", "w") as archive:
+        for i in range(n):
+            link = tarfile.TarInfo(f"links/{i}")
+            link.type, link.linkname = (tarfile.LNKTYPE, "links/0") if i else (tarfile.REGTYPE, "")
+            archive.addfile(link)
+            archive.addfile(tarfile.TarInfo(f"files/{i}"))
+    kvctl(cluster, "restore", tmp_path / "links.tar")
+    assert peak_kib("links/") - peak_kib("files/") < 8 * n * 1000 / 1024 / 2  # a page has 1000 names

@@ -52,8 +52,9 @@ SHORT_SCRIPTS = (
     *tests_of("node", """batches block_repair certificates hidden_keys http_clients join journals key_operations keys kv
                       kvctl listen openapi private quorum reinstate shared_hosts snapshots tls tokens usage"""),
     *mount_tests("""acl basic expiring_files failed_writes files hard_links hard_names http_dates listxattr locks meta
-                 mount_options open_flags pid_namespace restored_attributes scopes snapshot_trees
-                 stale_config overwritten tutorial preimages readers uploads writebehind writebehind_cuts"""),
+                 mount_options open_flags pid_namespace restore_like_tar restored_attributes scopes
+                 snapshot_trees stale_config overwritten tutorial preimages readers uploads writebehind
+                 writebehind_cuts"""),
     *tests_of("s3", "client_quirks doors multipart objects signatures special_files"),
 )
 SHORT = *SHORT_SCRIPTS, *tests_of("compat", "format1_fixtures")
