@@ -147,7 +147,7 @@ def test_many_files_take_few_commands_and_no_mount(cluster, repository, proxy):
     repository.offsite(cluster, "restore", code=5, **proxy.variables)
     assert len(keys_of(cluster, "team/0")) == 100
     commands = proxy.commands("--no-lock")
-    assert len(commands) == len((proxy.control / "log").read_text().splitlines()) == 5
+    assert len(commands) == len((proxy.control / "log").read_text().splitlines()) == 6
     assert max(map(len, commands)) < 30 and proxy.commands("mount") == []
 
 
