@@ -204,7 +204,9 @@ with (Claims() as t,
         eq([get(single, "cut/a"), get(single, "cut/b")], [None, None])
 
     with t.claim("an empty backup restores"):
-        eq(json.loads(kvctl(target, "restore", "--json", "-", input=backup(source, "nothing")).stdout)["keys"], 0)
+        with Cluster(n=1, rf=1, store="memory") as empty:
+            archive = kvctl(empty, "backup", "-").stdout
+        eq(json.loads(kvctl(target, "restore", "--json", "-", input=archive).stdout)["keys"], 0)
 
     for dialect, times in (("posix", ["st_mtime_ns"]), ("gnu", [])):
         with t.claim(f"an ordinary {dialect} archive restores, with its hard links"):

@@ -57,7 +57,7 @@ with Claims() as t, SecuredCluster(3, fsync="never", start=False) as c:
 
     with t.claim("TLS is turned on without a restart or a failed write, and plain streams end"), meanwhile(1, write):
         watch = socket.create_connection(("127.0.0.1", c.port(1)), timeout=30)
-        watch.sendall(b"GET /watch HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+        watch.sendall(b"GET /watch HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
         for mode, plain in ("allow", 200), ("prefer", 200), ("require", 426):
             reloading(everyone, lambda: c.configure(tls={"ca_file": "ca.pem", "mode": mode}))
             eq((request(c.port(1), "GET", "/health").status, c.http("GET", "/health").status), (plain, 200), mode)

@@ -90,7 +90,9 @@ def test_a_file_is_charged_at_its_last_name(cluster, make_mount, mode):
 
 def test_each_command_warns_of_a_leading_slash(cluster):
     archive = cluster.dir / "backup.tar"
-    for command in (["quota", "set", "--keys=9"], ["quota", "remove"], ["du"], ["backup", archive, "--prefix"],
+    assert b"did you mean 'team/'?" in kvctl(cluster, "backup", archive, "--prefix", "/team", code=1).stderr
+    kvctl(cluster, "backup", archive)
+    for command in (["quota", "set", "--keys=9"], ["quota", "remove"], ["du"],
                     ["restore", archive, "--key-prefix"], ["snapshot", "create", "s", "--prefix"],
                     ["snapshot", "restore", "s", "--key-prefix"]):
         assert b"did you mean 'team/'?" in kvctl(cluster, *command, "/team").stderr, command

@@ -82,7 +82,7 @@ static void it_succeeds_although_the_cache_had_another_file(void **state)
     mounted_put(&w->b, "new", "moving");
     testbed_rename(w->bed, "new", "from");
     /* The kernel would move its outdated entry, so it has to look the name up and ask again. */
-    assert_int_equal(rename_with(&w->a, &(_Atomic uint64_t){0}, 0), -ESTALE);
+    assert_int_equal(rename_with(&w->a, NULL, 0), -ESTALE);
     assert_holds(w, "from", "moving");
     assert_int_equal(rename_with(&w->a, &progress, 0), 0);
     assert_int_equal(rename_with(&w->b, &progress, 0), 0);
