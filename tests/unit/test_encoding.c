@@ -123,8 +123,20 @@ static void a_slow_link_gets_deltas_once_all_disks_have_proved_fast(void **state
     now_us += LINK_METER_PERIOD_US;
     greet(); /* the disks' times are stale, but deltas renew them */
     assert_int_equal(choice(), DELTAS_ALL);
-    now_us += LINK_METER_PERIOD_US;
-    assert_whole_blocks(); /* which measure the link again */
+}
+
+static void a_commit_after_a_pause_goes_by_the_last_measurement(void **state)
+{
+    (void)state;
+    move_blocks(MBIT_100_US);
+    expand_on_all(64, SSD_US);
+    now_us += UINT64_C(100) * LINK_METER_PERIOD_US;
+    assert_int_equal(choice(), DELTAS_ALL);
+    assert_false(encoding_prefers_excerpt(health, KEY, now_us)); /* a few blocks measure again */
+    move_blocks(MBIT_10000_US);
+    assert_whole_blocks();
+    now_us += UINT64_C(100) * LINK_METER_PERIOD_US;
+    assert_whole_blocks();
 }
 
 static void a_fast_link_gets_whole_blocks_despite_slow_calls(void **state)
@@ -287,6 +299,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(a_slow_link_gets_deltas_once_all_disks_have_proved_fast),
+        TEST(a_commit_after_a_pause_goes_by_the_last_measurement),
         TEST(a_fast_link_gets_whole_blocks_despite_slow_calls),
         TEST(a_shaped_link_counts_by_what_it_sustains),
         TEST(a_disk_may_take_longer_than_one_crossing_of_the_link),

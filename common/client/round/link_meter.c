@@ -14,7 +14,7 @@
 void link_meter_note(struct link_meter *m, uint64_t now_us, uint64_t n_bytes, uint64_t link_us)
 {
     struct link_period *p = &m->present;
-    uint64_t own_us = min_u64(link_us, now_us - min_u64(m->ended_us, now_us));
+    uint64_t own_us = min_u64(link_us, now_us - min_u64(m->ended_us, now_us)), block_us;
 
     if (n_bytes < BLOCK_LEN_MAX)
         return;
@@ -28,6 +28,9 @@ void link_meter_note(struct link_meter *m, uint64_t now_us, uint64_t n_bytes, ui
     p->busy_us += own_us;
     p->longest_us = max_u64(p->longest_us, own_us);
     p->least_us = min_u64(p->least_us, link_us * BLOCK_LEN_MAX / n_bytes);
+    block_us = link_meter_block_us(m, now_us);
+    if (block_us != 0)
+        m->last_block_us = block_us;
 }
 
 static void add_if_recent(struct link_period *sum, const struct link_period *p, uint64_t now_us)

@@ -20,7 +20,8 @@ struct link_period {
 /* {0} has measured nothing. */
 struct link_meter {
     struct link_period present, previous;
-    uint64_t ended_us; /* the latest call */
+    uint64_t ended_us;      /* the latest call */
+    uint64_t last_block_us; /* link_meter_block_us() when that was last known; it never expires */
 };
 
 /* Notes a call's time beyond the round trip and the node's work. Ignores less than a block. */
