@@ -729,7 +729,7 @@ struct walk_timer {
     uint64_t first_us, last_us;
 };
 
-enum { WALK_PAGES = 4, WALK_KEYS = 6000, SCAN_PAGES = 2, SCAN_KEYS = 4200 };
+enum { WALK_PAGES = 4, WALK_KEYS = 6000, SCAN_PAGES = 4, SCAN_KEYS = 4200 };
 
 static enum sim_fate time_walk(struct sim_tap *tap, const struct sim_client *from, unsigned node,
                                const struct message *m, bool is_answer)

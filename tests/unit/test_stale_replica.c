@@ -321,6 +321,25 @@ static void listings_skip_deleted_keys_until_they_are_written_again(void **state
     sim_free(sim);
 }
 
+static void a_later_scan_lists_only_around_new_tombstones(void **state)
+{
+    unsigned n_first;
+
+    (void)state;
+    cluster_start_as(3, 3);
+    store_many(9000, "a", &value, A | B | C);
+    store_many(200, "b", &tombstone, A | B | C);
+    user.n_requests = 0;
+    assert_true(scan_for_dead_ranges(0));
+    n_first = user.n_requests;
+    store("07000/b", &tombstone, A | B | C);
+    user.n_requests = 0;
+    assert_true(scan_for_dead_ranges(0));
+    assert_int_equal(user.n_requests, 1);
+    assert_true(n_first > 3);
+    sim_free(sim);
+}
+
 /* If A skipped its tombstone, a listing by A and B would miss a key that B and C then find. */
 static void a_tombstone_of_a_minority_stays_listed(void **state)
 {
@@ -526,6 +545,7 @@ int main(void)
         cmocka_unit_test(missed_deletions_cost_a_listing_no_request_per_key),
         cmocka_unit_test(a_listing_that_must_repair_every_key_returns_a_short_page),
         cmocka_unit_test(listings_skip_deleted_keys_until_they_are_written_again),
+        cmocka_unit_test(a_later_scan_lists_only_around_new_tombstones),
         cmocka_unit_test(a_tombstone_of_a_minority_stays_listed),
         cmocka_unit_test(in_cleanup_a_node_scans_once_it_has_erased),
         cmocka_unit_test(a_tombstone_is_cleared_for_dropping_only_by_all_replicas),

@@ -11,6 +11,7 @@
 #define RANGE_OVERHEAD 64u
 #define RUN_MIN 16u /* a seek costs about as much as walking over this many */
 #define WATCHED_LEN_MAX (256u << 10)
+#define SECTIONS_BYTES_MAX (2u << 20)
 
 /* The keys in [from, to). */
 struct range {
@@ -30,6 +31,7 @@ struct dead_ranges {
     _Atomic size_t n;
     size_t cap, n_bytes;
     _Atomic uint64_t n_deletes;
+    struct sections *sections;
     struct list puts; /* pending */
     bool watching;
     struct buf watched; /* the keys put since dead_ranges_watch(), as u16 bytes */
@@ -128,6 +130,7 @@ static void split(struct dead_ranges *d, struct span key)
         return;
     if (d->n_bytes > BYTES_MAX) {
         erase(d, 0, d->n);
+        sections_mark_all(d->sections);
         d->n_deletes += UINT32_MAX;
         return;
     }
@@ -164,6 +167,8 @@ void dead_ranges_begin_put(struct dead_ranges *d, struct pending_put *put, struc
 
 void dead_ranges_end_put(struct dead_ranges *d, struct pending_put *put, bool tombstone)
 {
+    if (tombstone)
+        sections_mark(d->sections, put->key);
     pthread_mutex_lock(&d->lock);
     list_remove(&put->link);
     d->n_deletes += tombstone;
@@ -177,6 +182,11 @@ void dead_ranges_end_put(struct dead_ranges *d, struct pending_put *put, bool to
 uint64_t dead_ranges_n_deletes(const struct dead_ranges *d)
 {
     return d->n_deletes;
+}
+
+struct sections *dead_ranges_sections(const struct dead_ranges *d)
+{
+    return d->sections;
 }
 
 static bool begins_within(const struct dead_ranges *d, size_t i, const struct dead_run *run)
@@ -263,8 +273,10 @@ int dead_ranges_new(struct dead_ranges **out)
 {
     struct dead_ranges *d = calloc(1, sizeof(*d));
 
-    if (d == NULL)
+    if (d == NULL || (d->sections = sections_new(SECTIONS_BYTES_MAX)) == NULL) {
+        free(d);
         return -ENOMEM;
+    }
     pthread_mutex_init(&d->lock, NULL);
     list_init(&d->puts);
     *out = d;
@@ -277,6 +289,7 @@ void dead_ranges_free(struct dead_ranges *d)
         return;
     erase(d, 0, d->n);
     free(d->ranges);
+    sections_free(d->sections);
     buf_fini(&d->watched);
     pthread_mutex_destroy(&d->lock);
     free(d);

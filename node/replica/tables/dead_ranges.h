@@ -10,6 +10,7 @@
 
 #include "common/base/buf.h"
 #include "common/base/list.h"
+#include "node/replica/tables/sections.h"
 
 struct dead_ranges;
 
@@ -28,6 +29,7 @@ void dead_ranges_begin_put(struct dead_ranges *d, struct pending_put *put, struc
 void dead_ranges_end_put(struct dead_ranges *d, struct pending_put *put, bool tombstone);
 /* Counts the tombstones that were put, plus UINT32_MAX each time all ranges were forgotten. */
 uint64_t dead_ranges_n_deletes(const struct dead_ranges *d);
+struct sections *dead_ranges_sections(const struct dead_ranges *d); /* where they were put */
 
 /* Between `after` and `before`, both exclusive, a listing showed only chosen tombstones. */
 struct dead_run {
