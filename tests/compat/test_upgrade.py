@@ -1,6 +1,8 @@
 """Nodes and mounts of the previous release work beside new ones, through a rolling upgrade under load and back."""
+import itertools
 import json
 import pathlib
+import random
 import shutil
 import subprocess
 from unittest import mock
@@ -64,6 +66,19 @@ def test_problems_are_found_beside_the_previous_release(make_cluster, release):
     c.upgrade_node(1)
     soon(lambda: found(c.http("GET", "/problems").json()), [("node-3", "down")])
     assert c.http("GET", "/problems").json()["stopping"][-1].startswith("Do not stop node-1 or node-2")
+
+
+@with_previous_release
+def test_ranges_are_read_through_and_from_both_versions(make_cluster, release):
+    c = make_cluster(mixed.Mixed, old_build=release.build())
+    value = random.Random(1).randbytes(3 << 20)
+    assert c.http("PUT", "/kv/large", value).status == 201
+    c.wait_same(["large"], 30, "all replicas have the value")
+    for upgraded in c.nodes():
+        c.upgrade_node(upgraded)
+        for node, first in itertools.product(c.nodes(), (5, 70_000, (1 << 20) - 50, (3 << 20) - 100)):
+            got = c.http("GET", "/kv/large", headers={"Range": f"bytes={first}-{first + 99}"}, node=node)
+            assert got.body == value[first:first + 100]
 
 
 @with_previous_release
