@@ -204,7 +204,7 @@ with (Claims() as t,
         eq([get(single, "cut/a"), get(single, "cut/b")], [None, None])
 
     with t.claim("an empty backup restores"):
-        with Cluster(n=1, rf=1, store="memory") as empty:
+        with Cluster(1, BASE_PORT + 40, rf=1, store="memory") as empty:
             archive = kvctl(empty, "backup", "-").stdout
         eq(json.loads(kvctl(target, "restore", "--json", "-", input=archive).stdout)["keys"], 0)
 
