@@ -6,6 +6,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <sys/xattr.h>
 
 #include <cmocka.h>
 
@@ -336,6 +337,29 @@ static void an_exchanged_file_stays_readable_after_its_own_mount_has_replaced_it
     assert_reads_old(&w->a, h);
 }
 
+/* A check during the exchange finds the file gone from its old name, which the kernel then moves. */
+static void a_container_changes_an_exchanged_file_by_its_descriptor(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    struct handle *h;
+    uint64_t id;
+
+    m->root.pid = 0;
+    testbed_follow(w->bed);
+    cache_on_live(fs_inodes(m->fs), true);
+    mounted_put(&w->b, "f", "old");
+    mounted_put(&w->b, "g", "other");
+    h = mounted_open(m, "f", O_RDONLY, &id);
+    assert_int_equal(fs_rename(m->fs, &m->root, ROOT, "g", ROOT, "f", RENAME_EXCHANGE), 0);
+    inode_set_state(fs_inodes(m->fs), file_inode(h->file), INODE_MOVED);
+    assert_int_equal(fs_setxattr(m->fs, &m->root, id, "user.a", span_str("1"), 0), 0);
+    assert_int_equal(fs_setxattr(w->b.fs, &w->b.root, look(&w->b, "g").id, "user.a", span_str("2"),
+                                 XATTR_CREATE),
+                     -EEXIST);
+    mounted_close(m, h);
+}
+
 static void assert_held(void *file)
 {
     assert_int_equal(((struct file *)file)->state, FILE_HELD);
@@ -636,6 +660,7 @@ int main(void)
         TEST(an_unlink_is_refused_only_once_although_its_file_is_reopened),
         TEST(an_unlink_is_refused_only_once_although_its_second_try_is_slow),
         TEST(an_exchanged_file_stays_readable_after_its_own_mount_has_replaced_it),
+        TEST(a_container_changes_an_exchanged_file_by_its_descriptor),
         TEST(an_exchanged_file_is_held_and_stays_readable_when_its_mount_deletes_it),
         TEST(stat_adds_unflushed_appends_to_the_newest_size),
         TEST(a_cached_alias_does_not_lead_to_the_version_that_a_program_keeps),
