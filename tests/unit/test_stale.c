@@ -250,6 +250,32 @@ static void a_rename_by_the_cached_name_of_a_replaced_file_is_refused_once(void 
     assert_true(span_eq(value, span_str("1")));
 }
 
+/* The lookup was for the replaced file's entry. The kernel then moved the cached one over that. */
+static void a_lookup_during_a_rename_does_not_end_the_moved_name(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    struct caller who = m->root;
+    struct handle *reader, *h;
+    struct fs_entry e;
+    uint64_t id;
+
+    who.pid = getpid();
+    mounted_put(m, "draft", "old");
+    assert_int_equal(fs_lookup(m->fs, &m->root, INODE_ROOT, "draft", &e), 0);
+    assert_int_not_equal(e.name_s, 0);
+    reader = mounted_open(m, "draft", O_RDONLY, &id);
+    kernel_refuse_key(fs_inodes(m->fs), span_str("f"), who.pid + 1); /* so f is contended */
+    stall();
+    assert_int_equal(fs_rename(m->fs, &m->root, INODE_ROOT, "draft", INODE_ROOT, "f", 0), 0);
+    assert_int_equal(fs_lookup(m->fs, request(&who, CALL_LOOKUP), INODE_ROOT, "f", &e), 0);
+    assert_int_equal(e.name_s, 0);
+    mounted_put(&w->b, "draft", "new");
+    assert_int_equal(fs_rename(w->b.fs, &w->b.root, INODE_ROOT, "draft", INODE_ROOT, "f", 0), 0);
+    assert_int_equal(fs_open(m->fs, request(&who, CALL_OPEN), id, O_RDONLY, &h), -ESTALE);
+    mounted_close(m, reader);
+}
+
 /* ESTALE for a revalidation ends no walk, and an unknown thread has no evidence of its own. */
 static void a_walk_through_a_moved_directory_is_refused_after_its_revalidation_too(void **state)
 {
@@ -405,6 +431,7 @@ int main(void)
         TEST(a_slow_walk_through_an_old_name_is_remembered),
         TEST(a_recent_refusal_grants_no_rights),
         TEST(an_upload_under_an_unknown_reader_revokes_the_name),
+        TEST(a_lookup_during_a_rename_does_not_end_the_moved_name),
         TEST(an_open_that_an_upload_has_overtaken_shares_the_old_version),
     };
 
