@@ -86,7 +86,8 @@ static void try_escaping(struct span key)
     xml_text(&xml, "Key", key);
     buf_add_str(&xml, "</Object></Delete>");
     if (key_list_parse(buf_span(&xml), &list, NULL) == S3_OK)
-        CLAIM(list.n == 1 && span_eq(key_list_key(&list, 0), key) == json_is_utf8(key));
+        CLAIM(list.n == 1 && span_eq(key_list_key(&list, 0), key) == xml_can_hold(key));
+    CLAIM(!xml_can_hold(key) || json_is_utf8(key));
     key_list_fini(&list);
     buf_fini(&xml);
 }

@@ -337,7 +337,7 @@ static void an_exchanged_file_stays_readable_after_its_own_mount_has_replaced_it
     assert_reads_old(&w->a, h);
 }
 
-/* A check during the exchange finds the file gone from its old name, which the kernel then moves. */
+/* A check during the exchange misses the file at its old name, which the kernel then moves. */
 static void a_container_changes_an_exchanged_file_by_its_descriptor(void **state)
 {
     struct world *w = *state;

@@ -35,7 +35,7 @@ struct scanned_page {
     unsigned n_ends;
     bool more; /* otherwise a further section reaches to the end of all keys */
 };
-/* Divides the page anew, and unmarks it unless it was marked again. Without memory, does nothing. */
+/* Divides the page anew, and unmarks it unless it was marked again. Needs memory to do that. */
 void sections_redraw(struct sections *s, const struct scanned_page *page);
 
 #endif
