@@ -2,6 +2,7 @@
 #include "ctl/backup/coverage.h"
 
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
 #include "ctl/archive/dumpdir.h"
@@ -45,7 +46,7 @@ static int spare_name(struct coverage *c, struct span directory, struct span nam
 /* The unchanged files of a renamed directory are only under its old name, which no list has. */
 static int follow_dumpdir(struct coverage *c, const struct tar_member *m, struct leftovers *l)
 {
-    struct span list = m->dumpdir, directory = m->is_above ? span_str("") : m->key;
+    struct span list = m->dumpdir, directory = m->is_above ? c->into : m->key;
     struct dumpdir_entry e;
     int rc = 0, more;
 
@@ -73,8 +74,10 @@ int coverage_add(struct coverage *c, const struct tar_member *m, struct leftover
     if (m->has_dumpdir && follow_dumpdir(c, m, l) < 0)
         return -ENOMEM;
     if (m->has_prefix) {
+        struct key_selection typed = {.prefix = text_from(l->load->selection.prefix, c->into.len)};
+
         if (l->load->deletes &&
-            selection_check_saved(l->load->selection, m->prefix, l->load->err) < 0)
+            selection_check_saved(typed, text_from(m->prefix, c->into.len), l->load->err) < 0)
             return err_wrap(l->load->err, -EINVAL, "--delete cannot use this backup as it is");
         c->kind = COVERS_SAVED_PREFIX;
         return buf_set(&c->prefix, m->prefix);

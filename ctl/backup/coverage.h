@@ -12,8 +12,9 @@
 #include "ctl/archive/member.h"
 #include "ctl/backup/leftovers.h"
 
-/* {0} has seen no member. Only `doubt` is public. */
+/* {0} has seen no member. Only `into` and `doubt` are public. */
 struct coverage {
+    struct span into; /* borrowed; the keys of the members and the selection begin with it */
     enum { COVERS_NOTHING, COVERS_DIRECTORIES, COVERS_SHARED_PREFIX, COVERS_SAVED_PREFIX } kind;
     struct buf prefix;
     struct err doubt; /* unless empty, the reason why the archive proves no key to be obsolete */

@@ -8,6 +8,7 @@
 #include "ctl/archive/link_table.h"
 #include "ctl/archive/reader.h"
 #include "ctl/backup/coverage.h"
+#include "ctl/backup/into.h"
 #include "ctl/backup/loader.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
@@ -18,6 +19,9 @@ struct restore {
     struct load load;
     struct loader *loader;
     struct reader *reader;
+    struct key_selection typed; /* as the archive names its keys */
+    struct buf into;
+    struct buf selected, key, copy_of, prefix; /* these have `into` in front */
     /* By the hash of an unselected key: the first selected link to it, which gets the file. */
     struct link_table stand_ins;
     struct coverage coverage;
@@ -57,8 +61,6 @@ static int restore_member(struct restore *r, const struct tar_member *member)
         output_warn("the rights of the directory '%.*s' are lost; if it is created, it gets mode "
                     "0700, so set them again on a mount",
                     (int)m.key.len, m.key.data);
-    if (r->first_key.msg[0] == '\0' && !m.is_above && !member_is_root(m.key, &m.rec))
-        err_set(&r->first_key, 0, "%.*s", (int)m.key.len, m.key.data);
     m.key = key_here(r, m.key);
     m.copy_of = key_here(r, m.copy_of);
     if (rc == 0 && !m.is_above && selection_has(r->load.selection, m.key))
@@ -134,6 +136,35 @@ static void name_gaps(struct restore *r)
     }
 }
 
+static struct span below_into(const struct restore *r, struct span key, struct buf *storage)
+{
+    buf_set(storage, buf_span(&r->into));
+    buf_add_span(storage, key);
+    return buf_span(storage);
+}
+
+/* Gives the member the names that it gets in the cluster. They last until the next call. */
+static int move_member(struct restore *r, struct tar_member *m)
+{
+    bool is_root = member_is_root(m->key, &m->rec);
+
+    if (r->first_key.msg[0] == '\0' && !m->is_above && !is_root)
+        err_set(&r->first_key, 0, "%.*s", (int)m->key.len, m->key.data);
+    if (r->into.len == 0)
+        return 0;
+    buf_clear(&r->key);
+    into_add_key(&r->key, buf_span(&r->into), m);
+    m->key = buf_span(&r->key);
+    m->is_above |= is_root; /* no part of the directory */
+    if (m->key.len > KEY_LEN_MAX)
+        m->refusal = "its key is too long with --into";
+    if (m->copy_of.len > 0)
+        m->copy_of = below_into(r, m->copy_of, &r->copy_of);
+    if (m->has_prefix)
+        m->prefix = below_into(r, m->prefix, &r->prefix);
+    return r->key.err < 0 || r->copy_of.err < 0 || r->prefix.err < 0 ? -ENOMEM : 0;
+}
+
 /* Returns 1 if more may follow, 0 at the end, or -errno. */
 static int visit_next(struct restore *r, struct pass pass)
 {
@@ -153,6 +184,8 @@ static int visit_next(struct restore *r, struct pass pass)
     }
     if (rc == 1) {
         rc = note_settings(r, &m);
+        if (rc == 0)
+            rc = move_member(r, &m);
         if (rc == 0)
             rc = pass.visit(r, &m);
     } else if (rc == READER_DAMAGED && pass.names_damage) {
@@ -250,14 +283,12 @@ static void warn_of_no_match(const struct restore *r)
     else if (r->load.selection.is_path)
         output_warn("the archive has no file or directory '%.*s'; its first key is '%s', and "
                     "'tar -tf' lists all",
-                    (int)r->load.selection.prefix.len, r->load.selection.prefix.data,
-                    r->first_key.msg);
+                    (int)r->typed.prefix.len, r->typed.prefix.data, r->first_key.msg);
     else
         output_warn("no key in the archive begins with '%.*s'; its first is '%s', and 'tar -tf' "
-                    "lists all. --prefix only selects keys: to import into a directory, create "
-                    "the archive with that directory in its paths",
-                    (int)r->load.selection.prefix.len, r->load.selection.prefix.data,
-                    r->first_key.msg);
+                    "lists all. --prefix only selects keys: to import into a directory, pass "
+                    "--into",
+                    (int)r->typed.prefix.len, r->typed.prefix.data, r->first_key.msg);
 }
 
 /* Returns the exit code, or -errno. */
@@ -274,6 +305,32 @@ static int report(const struct restore *r, bool json, const char *verb, const ch
                    remedy);
 }
 
+static int read_options(struct restore *r, const struct ctl *ctl, struct err *err)
+{
+    int rc = selection_parse(ctl, &r->typed, err);
+
+    if (rc == EXIT_OK)
+        rc = into_parse(ctl, r->typed.prefix, &r->into, err);
+    r->load.selection =
+        (struct key_selection){below_into(r, r->typed.prefix, &r->selected), r->typed.is_path};
+    r->coverage.into = buf_span(&r->into);
+    load_read_options(&r->load, ctl);
+    return rc == EXIT_OK ? r->selected.err : rc;
+}
+
+static void restore_fini(struct restore *r)
+{
+    settings_fini(&r->settings);
+    link_table_fini(&r->stand_ins);
+    leftovers_fini(&r->leftovers);
+    coverage_fini(&r->coverage);
+    buf_fini(&r->into);
+    buf_fini(&r->selected);
+    buf_fini(&r->key);
+    buf_fini(&r->copy_of);
+    buf_fini(&r->prefix);
+}
+
 static int run_restore(struct ctl *ctl, struct err *err)
 {
     struct progress progress = {0};
@@ -281,15 +338,12 @@ static int run_restore(struct ctl *ctl, struct err *err)
                         .leftovers.load = &r.load,
                         .keeps_going = ctl_option(ctl, "keep-going") != NULL};
     const char *verb = load_mode_of(ctl) == LOAD_STORE ? "Restored" : "Would restore";
-    int fd, rc;
+    int fd = -1, rc = read_options(&r, ctl, err);
 
-    if (selection_parse(ctl, &r.load.selection, err) != EXIT_OK)
-        return EXIT_USAGE;
-    load_read_options(&r.load, ctl);
-    fd = open_archive(ctl->operands[0], err);
-    if (fd < 0)
-        return fd;
-    rc = ctl_connect(ctl, err);
+    if (rc == 0 && (fd = open_archive(ctl->operands[0], err)) < 0)
+        rc = fd;
+    if (rc == 0)
+        rc = ctl_connect(ctl, err);
     r.load.cluster = ctl->cluster;
     if (rc == 0)
         rc = restore_archive(&r, ctl->operands[0], fd);
@@ -298,12 +352,12 @@ static int run_restore(struct ctl *ctl, struct err *err)
     /* Last, because the saved keys may exceed a quota. */
     if (rc == 0 && r.load.selection.prefix.len == 0 && r.load.mode == LOAD_STORE)
         r.load.applied = settings_restore(ctl->cluster, &r.settings);
-    close(fd);
-    settings_fini(&r.settings);
-    link_table_fini(&r.stand_ins);
-    leftovers_fini(&r.leftovers);
-    coverage_fini(&r.coverage);
-    return rc < 0 ? rc : report(&r, ctl->json, verb, "restore any from another backup");
+    if (fd >= 0)
+        close(fd);
+    if (rc == 0)
+        rc = report(&r, ctl->json, verb, "restore any from another backup");
+    restore_fini(&r);
+    return rc;
 }
 
 static int run_verify(struct ctl *ctl, struct err *err)
@@ -333,6 +387,7 @@ const struct command restore_command = {
     .n_operands_min = 1,
     .n_operands_max = 1,
     .options = {SELECTION_OPTIONS,
+                INTO_OPTION,
                 LOAD_OPTIONS,
                 {.name = "keep-going", .help = "Restore the intact keys of a damaged FILE."}},
     .run = run_restore,

@@ -1,6 +1,10 @@
 /* differences.c - walks both sides in step, a page at a time. */
 #include "ctl/snapshot/differences.h"
 
+#include <assert.h>
+
+#include "common/base/log.h"
+#include "common/base/text.h"
 #include "common/client/capture/copy.h"
 #include "common/client/keys/expire.h"
 #include "common/proto/key_class.h"
@@ -9,22 +13,67 @@
 #include "ctl/base/output.h"
 
 struct side {
-    int (*list)(struct cluster *c, struct cut *cut, const struct cut_range *range,
-                struct cut_page *out, struct err *why);
-    struct span (*name_of)(const struct cut_row *row);
+    struct cut *cut;
+    uint64_t number; /* of its snapshot; 0: it has live files */
     struct span prefix;
+    size_t n_skipped; /* bytes at the start of its names, which the other side does not share */
     struct cut_page page;
     size_t at;
 };
 
-static struct span live_name(const struct cut_row *row)
+static struct side saved_side(const struct comparison *c, struct span prefix)
 {
-    return buf_span(&row->name);
+    return (struct side){c->saved_cut, c->number, prefix, c->from.len, .page.more = true};
 }
 
-static struct span saved_name(const struct cut_row *row)
+/* The rows of a snapshot have only a key. */
+static struct span name_of(const struct cut_row *row)
 {
-    return key_placed_as(buf_span(&row->key));
+    return row->name.len > 0 ? buf_span(&row->name) : key_placed_as(buf_span(&row->key));
+}
+
+static struct span shared_name(const struct side *s, const struct cut_row *row)
+{
+    return text_from(name_of(row), s->n_skipped);
+}
+
+static int set_live_name(const struct comparison *c, struct span saved, struct buf *out,
+                         struct err *err)
+{
+    buf_set(out, c->into);
+    buf_add_span(out, text_from(saved, c->from.len));
+    if (out->len > KEY_LEN_MAX)
+        return err_set(err, -ENAMETOOLONG, "a key would be longer than %u bytes: %s", KEY_LEN_MAX,
+                       log_quote(out->data, out->len));
+    return out->err;
+}
+
+int differences_aim(struct comparison *c, struct err *err)
+{
+    assert(span_has_prefix(c->prefix, c->from));
+    return set_live_name(c, c->prefix, &c->target, err);
+}
+
+static int turn_page(const struct comparison *c, struct side *s, struct err *err)
+{
+    struct cut_page previous = s->page;
+    struct cut_range range = {s->prefix, buf_span(&previous.next), .limit = 0};
+    struct buf derived = {0};
+    int rc;
+
+    s->page = (struct cut_page){0};
+    s->at = 0;
+    if (s->number == 0) {
+        rc = cluster_cut_list(c->cluster, s->cut, &range, &s->page, err);
+    } else {
+        key_derive(&derived, KEY_SNAPSHOT, s->number, s->prefix);
+        range.prefix = buf_span(&derived);
+        rc = derived.err < 0 ? derived.err
+                             : cluster_cut_scan(c->cluster, s->cut, &range, &s->page, err);
+    }
+    buf_fini(&derived);
+    cut_page_fini(&previous);
+    return rc;
 }
 
 /*
@@ -44,19 +93,24 @@ static int counts(const struct comparison *c, const struct cut_row *row, struct 
     return rc < 0 ? rc : !is_gone;
 }
 
+/* The root's rights mean nothing in another directory. */
+static bool is_selected(const struct comparison *c, const struct side *s, const struct cut_row *row)
+{
+    return selection_has(c->selection, shared_name(s, row)) &&
+           !(c->into.len > 0 && member_is_root(name_of(row), &row->rec.rec));
+}
+
 /* Sets *out to the side's next row that counts, or NULL at its end. */
 static int peek(const struct comparison *c, struct side *s, const struct cut_row **out,
                 struct err *err)
 {
     int rc = 0;
 
-    for (*out = NULL; rc == 0;) {
-        struct cut_page previous = s->page;
-
+    for (*out = NULL; rc == 0; rc = turn_page(c, s, err)) {
         for (; s->at < s->page.n; s->at++) {
             const struct cut_row *row = &s->page.rows[s->at];
 
-            rc = selection_has(c->selection, s->name_of(row)) ? counts(c, row, err) : 0;
+            rc = is_selected(c, s, row) ? counts(c, row, err) : 0;
             if (rc != 0)
                 break;
         }
@@ -64,14 +118,26 @@ static int peek(const struct comparison *c, struct side *s, const struct cut_row
             *out = &s->page.rows[s->at];
         if (rc != 0 || !s->page.more)
             return rc < 0 ? rc : 0;
-        s->page = (struct cut_page){0};
-        s->at = 0;
-        rc = s->list(c->cluster, c->cut,
-                     &(struct cut_range){s->prefix, buf_span(&previous.next), .limit = 0}, &s->page,
-                     err);
-        cut_page_fini(&previous);
     }
     return err_wrap(err, rc, "cannot list the keys");
+}
+
+int differences_is_shadowed(const struct comparison *c, const struct cut_row *saved, bool *out,
+                            struct err *err)
+{
+    const struct cut_row *first = NULL;
+    struct buf dir = {0};
+    struct side below;
+    int rc;
+
+    buf_add_span(&dir, name_of(saved));
+    buf_u8(&dir, '/');
+    below = saved_side(c, buf_span(&dir));
+    rc = dir.err < 0 || dir.len > KEY_LEN_MAX ? dir.err : peek(c, &below, &first, err);
+    *out = first != NULL;
+    cut_page_fini(&below.page);
+    buf_fini(&dir);
+    return rc;
 }
 
 /* --- comparing -------------------------------------------------------------------------------- */
@@ -142,7 +208,7 @@ static int compare(struct comparison *c, struct name_pair *p, struct err *err)
     int rc = 0;
 
     p->same_file = record_renumbered(live, c->number) == saved->rdev;
-    if (same && live->size > 0 && !copy_is_of(saved, live)) {
+    if (same && live->size > 0 && !(c->number != 0 && copy_is_of(saved, live))) {
         if (live->size <= INLINE_VALUE_MAX)
             rc = same_bytes(c->cluster, p, &same, err);
         else
@@ -156,9 +222,29 @@ static int compare(struct comparison *c, struct name_pair *p, struct err *err)
 
 /* --- passes ----------------------------------------------------------------------------------- */
 
-static int visit_saved(const struct comparison *c, const struct cut_row *row)
+static bool is_soft_deleted(const struct cut_row *row)
 {
-    return c->visit(c->ctx, &(struct name_pair){DIFF_MISSING, saved_name(row), .saved = row});
+    return key_is_soft_deleted(name_of(row), row->rec.rec.mode);
+}
+
+static int visit_missing(struct comparison *c, const struct cut_row *row, struct err *err)
+{
+    int rc = set_live_name(c, name_of(row), &c->name, err);
+
+    if (rc < 0)
+        return rc;
+    return c->visit(c->ctx, &(struct name_pair){DIFF_MISSING, buf_span(&c->name), .saved = row});
+}
+
+/* For a name that both sides have. */
+static int classify(struct comparison *c, struct name_pair *p, struct err *err)
+{
+    int rc = compare(c, p, err);
+
+    if (c->keeps_live && p->difference == DIFF_CHANGED)
+        p->difference =
+            is_soft_deleted(p->live) && !is_soft_deleted(p->saved) ? DIFF_MISSING : DIFF_KEPT;
+    return rc;
 }
 
 /* Returns 1 at the end of both sides. */
@@ -169,46 +255,43 @@ static int visit_next(struct comparison *c, struct side *live, struct side *save
 
     if (rc == 0)
         rc = peek(c, saved, &p.saved, err);
-    if (rc < 0 || (p.live == NULL && p.saved == NULL))
+    if (rc < 0 || (p.saved == NULL && (p.live == NULL || c->keeps_live)))
         return rc < 0 ? rc : 1;
-    if (p.saved != NULL)
-        p.name = saved_name(p.saved);
-    order = p.live == NULL ? 1 : p.saved == NULL ? -1 : span_cmp(buf_span(&p.live->name), p.name);
+    order = p.live == NULL    ? 1
+            : p.saved == NULL ? -1
+                              : span_cmp(shared_name(live, p.live), shared_name(saved, p.saved));
     live->at += order <= 0;
     saved->at += order >= 0;
-    if ((order <= 0 && cut_row_is_denied(p.live)) || (order >= 0 && cut_row_is_denied(p.saved)))
-        return c->visit(
-            c->ctx,
-            &(struct name_pair){DIFF_DENIED, .name = order < 0 ? buf_span(&p.live->name) : p.name});
+    if (order < 0 && (c->keeps_live || is_soft_deleted(p.live)))
+        return 0; /* it stays, or its key is deleted already */
+    if (order > 0 && !cut_row_is_denied(p.saved))
+        return visit_missing(c, p.saved, err);
     if (order > 0)
-        return visit_saved(c, p.saved);
-    if (order == 0)
-        rc = compare(c, &p, err);
-    else if (key_is_soft_deleted(buf_span(&p.live->name), p.live->rec.rec.mode))
-        return 0; /* its key is deleted already */
+        rc = set_live_name(c, name_of(p.saved), &c->name, err);
+    p.name = order > 0 ? buf_span(&c->name) : name_of(p.live);
+    if ((order <= 0 && cut_row_is_denied(p.live)) || (order >= 0 && cut_row_is_denied(p.saved)))
+        p = (struct name_pair){order == 0 && c->keeps_live ? DIFF_KEPT : DIFF_DENIED,
+                               .name = p.name};
+    else if (order == 0)
+        rc = classify(c, &p, err);
     else
-        p = (struct name_pair){DIFF_EXTRA, buf_span(&p.live->name), .live = p.live};
+        p = (struct name_pair){DIFF_EXTRA, p.name, .live = p.live};
     return rc < 0 ? rc : c->visit(c->ctx, &p);
 }
 
 int differences_visit(struct comparison *c, struct err *err)
 {
-    struct side live = {cluster_cut_list, live_name, c->prefix, .page.more = true};
-    struct side saved = {cluster_cut_scan, saved_name, .page.more = true};
+    struct side live = {c->cut, 0, buf_span(&c->target), c->into.len, .page.more = c->cut != NULL};
+    struct side saved = saved_side(c, c->prefix);
     const struct cut_row *first = NULL;
-    struct buf prefix = {0};
-    int rc;
+    int rc = peek(c, &saved, &first, err);
 
-    key_derive(&prefix, KEY_SNAPSHOT, c->number, c->prefix);
-    saved.prefix = buf_span(&prefix);
-    rc = prefix.err < 0 ? prefix.err : peek(c, &saved, &first, err);
     for (size_t i = 0; rc == 0 && first != NULL && i < c->above.n; i++)
-        rc = visit_saved(c, &c->above.rows[i]);
+        rc = visit_missing(c, &c->above.rows[i], err);
     while (rc == 0)
         rc = visit_next(c, &live, &saved, err);
     cut_page_fini(&live.page);
     cut_page_fini(&saved.page);
-    buf_fini(&prefix);
     return rc < 0 ? rc : 0;
 }
 
@@ -222,8 +305,8 @@ static int add_above(struct comparison *c, struct span dir, struct err *err)
     key_derive(&key, KEY_SNAPSHOT, c->number, dir);
     rc = key.err < 0
              ? key.err
-             : cluster_cut_scan(c->cluster, c->cut, &(struct cut_range){buf_span(&key), .limit = 1},
-                                &page, err);
+             : cluster_cut_scan(c->cluster, c->saved_cut,
+                                &(struct cut_range){buf_span(&key), .limit = 1}, &page, err);
     if (rc == 0 && page.n > 0 && span_eq(buf_span(&page.rows[0].key), buf_span(&key)) &&
         page.rows[0].rec.rec.mode != 0 && (rc = counts(c, &page.rows[0], err)) == 1)
         rc = cut_page_add(&c->above, buf_span(&key), &page.rows[0].rec.rec) != NULL ? 0 : -ENOMEM;
@@ -240,8 +323,8 @@ int differences_find_above(struct comparison *c, struct err *err)
         struct span dir = span_of(c->prefix.data, len);
         bool missing = false;
 
-        if (key_is_marker(dir))
-            rc = marker_is_missing(c->cluster, dir, &missing, err);
+        if (key_is_marker(dir) && (rc = set_live_name(c, dir, &c->name, err)) == 0)
+            rc = marker_is_missing(c->cluster, buf_span(&c->name), &missing, err);
         if (missing)
             rc = add_above(c, dir, err);
     }
@@ -253,4 +336,6 @@ void comparison_fini(struct comparison *c)
     link_table_fini(&c->saved_files);
     link_table_fini(&c->live_files);
     cut_page_fini(&c->above);
+    buf_fini(&c->target);
+    buf_fini(&c->name);
 }

@@ -1,5 +1,5 @@
 /*
- * differences.h - compares the live files of a cut with a snapshot in it, name by name. Blocks.
+ * differences.h - compares the live files of a cut with saved ones, name by name. Blocks.
  *
  * Only the names below the prefix count. A name is unchanged if it has the same contents, and is
  * linked to the same of those names. The directories above the prefix count if they are missing.
@@ -16,24 +16,31 @@ enum difference {
     DIFF_MISSING,
     DIFF_CHANGED,
     DIFF_EXTRA,
-    DIFF_DENIED, /* on either side, the name's file is beyond the token's prefix */
+    DIFF_DENIED,  /* on either side, the name's file is beyond the token's prefix */
+    DIFF_KEPT,    /* with `keeps_live`, in place of DIFF_CHANGED */
+    DIFF_BLOCKED, /* see vacancy.h */
     N_DIFFERENCES,
 };
 
 /* All is borrowed during the visit. */
 struct name_pair {
     enum difference difference;
-    struct span name;
+    struct span name;                   /* the live one */
     const struct cut_row *live, *saved; /* NULL: that side lacks the name */
     bool same_file;                     /* by its inode number, whatever has changed */
 };
 
 struct comparison {
     struct cluster *cluster;
-    struct cut *cut;
-    uint64_t number; /* of the snapshot */
-    struct span prefix;
-    struct key_selection selection; /* may leave out some of the names below the prefix */
+    struct cut *cut;        /* of the target; NULL: that is empty */
+    struct cut *saved_cut;  /* may be the same */
+    uint64_t number;        /* of the snapshot; 0: the saved files are the live ones of that cut */
+    struct span prefix;     /* of the saved names */
+    struct span from, into; /* a live name has the latter where its saved one has the former */
+    struct buf target;      /* the prefix of the live names: see differences_aim() */
+    /* Of the names without `from`. It may leave out some of those below the prefix. */
+    struct key_selection selection;
+    bool keeps_live;                                    /* no pair is DIFF_EXTRA or DIFF_CHANGED */
     int (*visit)(void *ctx, const struct name_pair *p); /* in order of name; an error ends it */
     void *ctx;
     /*
@@ -42,11 +49,18 @@ struct comparison {
      */
     struct link_table saved_files, live_files;
     struct cut_page above; /* the snapshot's markers of the missing directories */
+    struct buf name;       /* of the pair being visited */
 };
+
+/* Sets c->target. Call it first. 0, -ENAMETOOLONG or -ENOMEM. */
+int differences_aim(struct comparison *c, struct err *err);
 /* Every pass visits the same pairs. 0, the error of a visit, or -errno with a text in err. */
 int differences_visit(struct comparison *c, struct err *err);
 /* Fills in c->above. Call it once, before the first pass. */
 int differences_find_above(struct comparison *c, struct err *err);
+/* Sets *out to whether the saved files include a directory with the name of this saved file. */
+int differences_is_shadowed(const struct comparison *c, const struct cut_row *saved, bool *out,
+                            struct err *err);
 void comparison_fini(struct comparison *c);
 
 #endif

@@ -48,7 +48,7 @@ int forecast_add(struct forecast *f, const struct name_pair *p)
     struct usage live, saved;
     int rc;
 
-    if (quota == NULL)
+    if (quota == NULL || p->difference == DIFF_KEPT || p->difference == DIFF_BLOCKED)
         return 0;
     rc = measure(&f->live_files, p->name, p->live, &live);
     if (rc == 0)

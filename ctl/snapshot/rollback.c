@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
+#include "common/base/id_map.h"
 #include "ctl/backup/key_writes.h"
 #include "ctl/backup/markers.h"
 
@@ -22,16 +23,25 @@ struct rollback {
     struct progress *progress;
     struct err *err;
     uint64_t seed;
-    struct buf markers; /* to be deleted at the end */
+    bool keeps_live;
+    uint64_t n_overtaken;
+    struct id_map overtaken; /* the groups whose anchor somebody else has created */
+    struct buf markers;      /* to be deleted at the end */
     struct key_writes *writes;
 };
 
 static int on_end(void *rollback, const struct key_change *c, int rc)
 {
-    const struct rollback *r = rollback;
+    struct rollback *r = rollback;
 
+    if (rc == -EEXIST && r->keeps_live) {
+        r->n_overtaken++;
+        return c->rec.links.group != 0 ? id_map_set(&r->overtaken, c->rec.links.group, 1) : 0;
+    }
     if (rc == 0)
         r->progress->n_bytes += c->rec.size;
+    if (rc == 0 && key_is_soft_deleted(c->key, c->rec.mode))
+        buf_bytes16(&r->markers, c->key);
     return rc;
 }
 
@@ -39,12 +49,16 @@ static int restore_name(struct rollback *r, const struct name_pair *p)
 {
     const struct record *saved = &p->saved->rec.rec;
     uint64_t group = saved->links.group;
-    struct key_change c = {CHANGE_REPLACE, .key = p->name};
-    int rc;
+    struct key_change c = {r->keeps_live ? CHANGE_CREATE : CHANGE_REPLACE, .key = p->name};
+    struct span anchor = group != 0 ? link_table_find(r->anchors, group) : (struct span){0};
+    /* The file's other live names must go first, and the anchor must be known to be this file. */
+    int rc = anchor.len > 0 ? key_writes_wait(r->writes, 0) : 0;
 
-    if (group != 0 && (c.link.from = link_table_find(r->anchors, group)).len > 0) {
-        rc = key_writes_wait(r->writes, 0); /* for the file's other live names to go */
-        return rc < 0 ? rc : key_writes_add(r->writes, &c);
+    if (rc < 0)
+        return rc;
+    if (anchor.len > 0 && id_map_get(&r->overtaken, group) == 0) {
+        c.link.from = anchor;
+        return key_writes_add(r->writes, &c);
     }
     c.saved = p->saved;
     c.rec = *saved;
@@ -57,16 +71,27 @@ static int restore_name(struct rollback *r, const struct name_pair *p)
 
 int rollback_apply(struct rollback *r, const struct name_pair *p)
 {
-    /* Even an unchanged soft-deleted marker: it would not outlast a moment without entries. */
-    bool is_soft_deleted = p->saved != NULL && key_is_soft_deleted(p->name, p->saved->rec.rec.mode);
-
-    if (is_soft_deleted || (p->saved == NULL && key_is_marker(p->name)))
-        buf_bytes16(&r->markers, p->name);
-    else if (p->saved == NULL)
-        return key_writes_add(r->writes, &(struct key_change){CHANGE_DELETE, .key = p->name});
-    if (is_soft_deleted || (p->saved != NULL && p->difference != DIFF_NONE))
+    switch (p->difference) {
+    case DIFF_NONE: /* a soft-deleted marker would not outlast a moment without entries */
+        if (r->keeps_live || !key_is_soft_deleted(p->name, p->saved->rec.rec.mode))
+            return 0;
         return restore_name(r, p);
-    return 0;
+    case DIFF_MISSING:
+    case DIFF_CHANGED:
+        return restore_name(r, p);
+    case DIFF_EXTRA:
+        if (!key_is_marker(p->name))
+            return key_writes_add(r->writes, &(struct key_change){CHANGE_DELETE, .key = p->name});
+        buf_bytes16(&r->markers, p->name);
+        return 0;
+    default:
+        return 0;
+    }
+}
+
+uint64_t rollback_n_overtaken(const struct rollback *r)
+{
+    return r->n_overtaken;
 }
 
 int rollback_finish(struct rollback *r, int rc)
@@ -89,6 +114,7 @@ int rollback_new(struct comparison *compare, bool exempt, struct progress *progr
     }
     r->cluster = compare->cluster;
     r->anchors = &compare->saved_files;
+    r->keeps_live = compare->keeps_live;
     r->progress = progress;
     r->err = err;
     *out = r;
@@ -100,6 +126,7 @@ void rollback_free(struct rollback *r)
     if (r == NULL)
         return;
     buf_fini(&r->markers);
+    id_map_fini(&r->overtaken);
     key_writes_free(r->writes);
     free(r);
 }

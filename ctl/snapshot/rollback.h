@@ -22,5 +22,7 @@ void rollback_free(struct rollback *r); /* accepts NULL */
 int rollback_apply(struct rollback *r, const struct name_pair *p);
 /* Waits for all that was begun, and completes it unless rc is an error, which it then returns. */
 int rollback_finish(struct rollback *r, int rc);
+/* With `keeps_live`: returns how many missing names others have created first. Those stay. */
+uint64_t rollback_n_overtaken(const struct rollback *r);
 
 #endif

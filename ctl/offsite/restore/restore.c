@@ -9,6 +9,7 @@
 #include "common/base/quantity.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/keypath.h"
+#include "ctl/backup/into.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 #include "ctl/base/restore_record.h"
@@ -273,29 +274,26 @@ static int restore_backup(struct restore *r, bool json, struct err *err)
 
 static int read_options(struct restore *r, const struct ctl *ctl, struct err *err)
 {
-    const char *path = ctl_option(ctl, "path"), *into = ctl_option(ctl, "into");
+    const char *path = ctl_option(ctl, "path");
     const char *space = ctl_option(ctl, "space");
     int64_t n_bytes = 0;
+    int rc;
 
     if (path != NULL && path[0] == '\0')
         return err_set(err, EXIT_USAGE, "--path is empty; omit it to restore everything");
-    if (into != NULL && (into[0] == '\0' || into[0] == '/'))
-        return err_set(err, EXIT_USAGE,
-                       "--into needs a directory of the cluster, without a leading '/'");
     if (space != NULL &&
         (quantity_parse(space, QUANTITY_BYTES, &n_bytes) < 0 || n_bytes < SPACE_MIN))
         return err_set(err, EXIT_USAGE, "--space: '%s' is not a size of at least 1M", space);
-    if (into != NULL)
-        buf_addf(&r->into, "%s%s", into, key_is_marker(span_str(into)) ? "" : "/");
     r->path = span_str(path != NULL ? path : "");
-    if (r->path.len > KEY_LEN_MAX || r->into.len > KEY_LEN_MAX)
-        return err_set(err, -ENAMETOOLONG, "--path or --into is longer than %u bytes", KEY_LEN_MAX);
+    rc = into_parse(ctl, r->path, &r->into, err);
+    if (rc != EXIT_OK)
+        return rc;
     r->space = (uint64_t)n_bytes;
     r->salvages = ctl_option(ctl, "salvage") != NULL;
     load_read_options(&r->load, ctl);
     if (ctl_option(ctl, "give-up") != NULL && r->load.mode != LOAD_STORE)
         return err_set(err, EXIT_USAGE, "--give-up cannot be combined with --dry-run");
-    return r->into.err;
+    return EXIT_OK;
 }
 
 static int restore(struct restore *r, const struct ctl *ctl, struct err *err)
@@ -347,9 +345,7 @@ const struct command offsite_restore_command = {
                  .value = "ID",
                  .fallback = "the last complete one",
                  .help = "Use this backup, even if it is incomplete."},
-                {.name = "into",
-                 .value = "PREFIX",
-                 .help = "Restore below this directory of the cluster, with the whole path."},
+                INTO_OPTION,
                 LOAD_OPTIONS,
                 {.name = "space",
                  .value = "SIZE",

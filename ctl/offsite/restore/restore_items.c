@@ -11,6 +11,7 @@
 #include "common/client/register/expiry.h"
 #include "common/proto/keypath.h"
 #include "ctl/archive/link_table.h"
+#include "ctl/backup/into.h"
 #include "ctl/backup/markers.h"
 #include "ctl/base/output.h"
 #include "ctl/base/stop.h"
@@ -253,9 +254,7 @@ static int fill_item(struct restore_items *s, struct item *it)
 
     m->is_above = is_above(s, m->key);
     s->n_matches += !m->is_above;
-    if (!member_is_root(m->key, &m->rec))
-        buf_add_span(&it->key, s->scope->into);
-    buf_add_span(&it->key, m->key);
+    into_add_key(&it->key, s->scope->into, m);
     if (rc == 0)
         rc = it->key.err < 0 ? it->key.err : find_source(s, it);
     if (rc == 0)
