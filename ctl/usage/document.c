@@ -10,7 +10,8 @@
 
 #define TIMEOUT_MS 3600000U /* a count takes as long as there are keys */
 
-static int fetch(struct ctl *ctl, const char *target, struct buf *body, struct err *err)
+static int fetch(struct ctl *ctl, const char *target, struct buf *body, json_t **out,
+                 struct err *err)
 {
     const struct http_request request = {"GET", target, .timeout_ms = TIMEOUT_MS};
     const struct layout *l = ctl_layout(ctl);
@@ -19,6 +20,16 @@ static int fetch(struct ctl *ctl, const char *target, struct buf *body, struct e
     for (unsigned i = 0; i < l->n_nodes && rc == -EHOSTDOWN; i++)
         if (layout_is_member(l, i) && ctl_can_ask(ctl, l, i))
             rc = ctl_request_node(ctl, ctl_address(ctl, l, i), &request, body, err);
+    *out = rc == 0 ? json_loadb((const char *)body->data, body->len, 0, NULL) : NULL;
+    return rc == 0 && *out == NULL ? err_set(err, -EPROTO, "the node sent no JSON") : rc;
+}
+
+int document_fetch(struct ctl *ctl, const char *target, json_t **out, struct err *err)
+{
+    struct buf body = {0};
+    int rc = fetch(ctl, target, &body, out, err);
+
+    buf_fini(&body);
     return rc;
 }
 
@@ -29,16 +40,13 @@ int document_show(struct ctl *ctl, const char *target, struct document_view view
     int rc = ctl_connect(ctl, err);
 
     if (rc == 0)
-        rc = fetch(ctl, target, &body, err);
-    if (rc == 0)
-        document = json_loadb((const char *)body.data, body.len, 0, NULL);
-    if (document != NULL && view.warn != NULL)
+        rc = fetch(ctl, target, &body, &document, err);
+    if (rc == 0 && view.warn != NULL)
         view.warn(document);
     if (rc == 0 && ctl->json)
         fwrite(body.data, 1, body.len, stdout);
     else if (rc == 0)
-        rc = document != NULL ? view.print(document)
-                              : err_set(err, -EPROTO, "the node sent no JSON");
+        rc = view.print(document);
     json_decref(document);
     buf_fini(&body);
     return rc;

@@ -12,6 +12,8 @@ struct document_view {
     void (*warn)(const struct json_t *document); /* in either case; may be NULL */
 };
 
+/* Sets *out, which the caller releases. Needs ctl_connect(). 0 or -errno. */
+int document_fetch(struct ctl *ctl, const char *target, struct json_t **out, struct err *err);
 /* Fetches a document, and prints it. 0 or -errno. */
 int document_show(struct ctl *ctl, const char *target, struct document_view view, struct err *err);
 int64_t document_number(const struct json_t *object, const char *name); /* 0 if there is none */

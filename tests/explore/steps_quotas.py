@@ -34,7 +34,7 @@ def count_usage(x):
             for i in x.rig.cluster.nodes():
                 counted = by_prefix(x.rig.cluster.call("admin", "GET", "/quotas", node=i).json()["quotas"])[prefix]
                 require(Invariant.AGREE, "use of a quota", prefix, counted, (found["bytes"], found["keys"]))
-        n_keys = sum(x.rig.kvctl("du", top)["keys"] for top in x.tops)
+        n_keys = sum(x.rig.cluster.call("admin", "GET", f"/usage?prefix={top}/").json()["keys"] for top in x.tops)
         require(Invariant.AGREE, "keys that du counts", x.tops, n_keys, len(checks.listed(x)) + len(x.uploads))
 
     x.store_all()

@@ -68,7 +68,7 @@ def commands(t, c):
         eq(list(found.items()), [(prefix, total(sizes, prefix)) for prefix in ("a/", "a/in/", "a/in/deep/")])
         short = json.loads(kvctl(c, "--json", "du", "--limit", "1").stdout)
         eq(([row["prefix"] for row in short["directories"]], short["more"]), (["a/"], True))
-        eq(du(c, "nothing"), {"nothing/": (0, 0)})
+        assert "no file or directory" in refusal(c, "du", "nothing")
 
 
 with Claims() as t, RedisCluster(n=4, on=[1], fsync="never", config={"hash": "fnv1a-mix"}) as c:

@@ -92,10 +92,11 @@ def test_each_command_warns_of_a_leading_slash(cluster):
     archive = cluster.dir / "backup.tar"
     assert b"did you mean 'team/'?" in kvctl(cluster, "backup", archive, "--prefix", "/team", code=1).stderr
     kvctl(cluster, "backup", archive)
-    for command in (["quota", "set", "--keys=9"], ["quota", "remove"], ["du"],
+    for command in (["quota", "set", "--keys=9"], ["quota", "remove"],
                     ["restore", archive, "--key-prefix"], ["snapshot", "create", "s", "--prefix"],
                     ["snapshot", "restore", "s", "--key-prefix"]):
         assert b"did you mean 'team/'?" in kvctl(cluster, *command, "/team").stderr, command
+    assert b"did you mean 'team/'?" in kvctl(cluster, "du", "/team", code=1).stderr
     assert kvctl(cluster, "quota", "set", "/", "team", "--keys=9").stderr == b""
 
 

@@ -48,7 +48,7 @@ static size_t shared_len(const struct cut_row *row)
 }
 
 /* Files that old nodes have stored have no number, and are known by their key. */
-static uint64_t fingerprint_of(const struct cut_row *row)
+uint64_t copy_fingerprint(const struct cut_row *row)
 {
     const struct record *rec = &row->rec.rec;
     uint64_t file = rec->rdev != 0 ? rec->rdev : hash_xxh3(buf_span(&row->key));
@@ -65,7 +65,7 @@ static struct record record_of_copy(const struct cut_row *row, uint64_t number)
     copy.n_recent = 1;
     copy.recent[0] = rec->version.proposer;
     copy.rdev = record_renumbered(rec, number);
-    copy.generation = fingerprint_of(row);
+    copy.generation = copy_fingerprint(row);
     copy.notes = (struct span){0};
     copy.links = (struct links){0};
     if (record_n_links(rec) > 1)

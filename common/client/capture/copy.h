@@ -11,6 +11,8 @@
 bool copy_needs_blocks(const struct record *rec);
 /* True if `copy` was made of this very version. */
 bool copy_is_of(const struct record *copy, const struct record *rec);
+/* Returns the generation that a copy of the row gets. It changes only with the file's contents. */
+uint64_t copy_fingerprint(const struct cut_row *row);
 
 struct copy_args {
     uint64_t number;           /* of the snapshot, which nobody else writes */
