@@ -43,6 +43,11 @@ struct listed_state listed_state_of(const struct entry *e)
     return (struct listed_state){digest(&shown, e->group != 0), e->group != 0};
 }
 
+struct listed_state listed_state_of_record(const struct record *rec)
+{
+    return (struct listed_state){digest(rec, rec->links.group != 0), rec->links.group != 0};
+}
+
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
     const struct deletion *del = ctx;

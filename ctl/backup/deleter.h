@@ -18,6 +18,7 @@ struct listed_state {
 };
 
 struct listed_state listed_state_of(const struct entry *e);
+struct listed_state listed_state_of_record(const struct record *rec); /* of a cut */
 
 /*
  * Takes the result of one deletion: 0, -ENOENT if the key was gone already, DELETION_OVERTAKEN or

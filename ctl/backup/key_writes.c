@@ -10,6 +10,7 @@
 #include "common/base/window.h"
 #include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/ctime.h"
+#include "common/proto/attrs/overwrite.h"
 #include "ctl/backup/markers.h"
 #include "ctl/backup/upload.h"
 #include "ctl/base/output.h"
@@ -60,6 +61,18 @@ static void keep_attrs(struct buf *out, const struct record *cur, const struct r
     acl_apply_mode(out, rec->mode);
 }
 
+/* Those that a backup keeps. Others, such as the id of a file's locks, must not exist twice. */
+static void copy_attrs(struct buf *out, const struct record *rec)
+{
+    struct span name, value;
+    enum attr_kind kind;
+
+    for (size_t pos = 0; attr_next(rec->attrs, &pos, &kind, &name, &value) == 1;)
+        if (member_keeps_attr(kind, name, value) || span_eq(name, span_str(INTEGRITY_ATTR)) ||
+            span_eq(name, span_str(PARTS_ATTR)))
+            attr_add(out, kind, name, value);
+}
+
 static int draft_key(struct key_write *w, const struct record *cur, struct draft *next)
 {
     const struct key_change *c = &w->change;
@@ -69,7 +82,10 @@ static int draft_key(struct key_write *w, const struct record *cur, struct draft
     buf_clear(&w->attrs);
     if (updates)
         keep_attrs(&w->attrs, cur, &c->rec);
-    buf_add_span(&w->attrs, c->rec.attrs);
+    if (c->is_copy)
+        copy_attrs(&w->attrs, &c->rec);
+    else
+        buf_add_span(&w->attrs, c->rec.attrs);
     buf_add_span(&w->attrs, buf_span(&w->digests));
     if (w->attrs.err < 0 || w->attrs.len > ATTRS_LEN_MAX)
         return w->attrs.err < 0 ? w->attrs.err : -E2BIG;
@@ -96,6 +112,8 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     struct key_write *w = ctx;
 
     (void)cur_value;
+    if (w->change.required_rdev != 0 && cur->rdev != w->change.required_rdev)
+        return KEY_CHANGED;
     if (w->change.kind == CHANGE_DELETE || w->step == STEP_MAKE_ROOM) {
         next->rec.flags = RECORD_TOMBSTONE;
         return record_is_live(cur) ? 0 : -EALREADY;
@@ -169,9 +187,15 @@ static int copy_change(struct key_write *w, const struct key_change *c)
     buf_add_span(&w->key, c->key);
     buf_add_span(&w->source, c->saved != NULL ? buf_span(&c->saved->key) : c->link.from);
     buf_add_span(&w->digests, c->digests);
-    w->change = (struct key_change){
-        c->kind,         buf_span(&w->key), w->rec.rec,           .kept_rdev = c->kept_rdev,
-        .link = c->link, .tag = c->tag,     .n_bytes = c->n_bytes};
+    w->change = (struct key_change){c->kind,
+                                    buf_span(&w->key),
+                                    w->rec.rec,
+                                    .kept_rdev = c->kept_rdev,
+                                    .required_rdev = c->required_rdev,
+                                    .is_copy = c->is_copy,
+                                    .link = c->link,
+                                    .tag = c->tag,
+                                    .n_bytes = c->n_bytes};
     w->change.link.from = c->link.from.len > 0 ? buf_span(&w->source) : c->link.from;
     w->change.link.to = w->change.key;
     w->change.link.exempt = w->opts->exempt;

@@ -22,9 +22,11 @@ enum change_kind {
 struct key_change {
     enum change_kind kind;
     struct span key;
-    struct record rec;   /* as in tar_member, but with the inode number */
-    struct span digests; /* as in tar_member */
-    uint64_t kept_rdev;  /* which the key keeps instead of rec.rdev, if it still has that */
+    struct record rec;      /* as in tar_member, but with the inode number */
+    struct span digests;    /* as in tar_member */
+    uint64_t kept_rdev;     /* which the key keeps instead of rec.rdev, if it still has that */
+    uint64_t required_rdev; /* unless 0, it ends with KEY_CHANGED if the key lacks that */
+    bool is_copy;           /* of another key, so it drops the attributes that identify that one */
     /* At most one of these gives the value: */
     struct buf *extents;         /* as in upload.h; it takes them */
     const struct cut_row *saved; /* a key of a snapshot */

@@ -171,7 +171,8 @@ int placement_take(struct known_keys *keys, const struct tar_member *m, const st
                              S_ISLNK(m->rec.mode) ? state : state & ~KNOWN_SYMLINK);
 }
 
-int placement_check_range(struct cluster *cluster, struct span prefix, struct err *err)
+int placement_check_range(struct cluster *cluster, struct span prefix, const char *verb,
+                          struct err *err)
 {
     struct known_keys keys = {cluster, prefix, .err = err};
     struct span dir;
@@ -185,7 +186,7 @@ int placement_check_range(struct cluster *cluster, struct span prefix, struct er
     if (rc < 0 || rival == 0)
         return rc;
     explain_rival(dir, rival, &why);
-    return err_set(err, -EEXIST, "cannot restore '%.*s': %s", shown_len(prefix), prefix.data,
+    return err_set(err, -EEXIST, "cannot %s '%.*s': %s", verb, shown_len(prefix), prefix.data,
                    why.msg);
 }
 

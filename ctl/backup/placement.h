@@ -34,9 +34,10 @@ int placement_note(struct known_keys *keys, const struct tar_member *m);
 int placement_take(struct known_keys *keys, const struct tar_member *m, const struct place *p);
 /*
  * For a restore that makes all keys with this prefix what they were. Returns -EEXIST if any key
- * there would hide a file or symlink above them.
+ * there would hide a file or symlink above them. The text then has the verb.
  */
-int placement_check_range(struct cluster *cluster, struct span prefix, struct err *err);
+int placement_check_range(struct cluster *cluster, struct span prefix, const char *verb,
+                          struct err *err);
 /* Deletes and refuses the keys in load->hidden whose directory is still there, and frees that. */
 int placement_withdraw(struct load *load);
 

@@ -80,12 +80,16 @@ int ctl_option_prefix(const struct ctl *ctl, struct span *out, struct err *err)
     return EXIT_OK;
 }
 
+bool ctl_can_confirm(const struct ctl *ctl)
+{
+    return !ctl->json && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
+}
+
 int ctl_confirm(const struct ctl *ctl, struct err *err)
 {
     char line[16];
 
-    if (ctl_option(ctl, "yes") != NULL || ctl->json || !isatty(STDIN_FILENO) ||
-        !isatty(STDERR_FILENO))
+    if (ctl_option(ctl, "yes") != NULL || !ctl_can_confirm(ctl))
         return 0;
     fputs("Proceed? [y/N] ", stderr);
     fflush(stderr);

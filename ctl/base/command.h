@@ -85,7 +85,8 @@ int ctl_option_number(const struct ctl *ctl, const char *name, unsigned max, uns
                       struct err *err);
 /* Reads --prefix into *out, which is empty without it. Returns EXIT_OK or EXIT_USAGE. */
 int ctl_option_prefix(const struct ctl *ctl, struct span *out, struct err *err);
-/* Asks whether to proceed, on a terminal and without --yes or --json. 0 or -ECANCELED. */
+bool ctl_can_confirm(const struct ctl *ctl); /* true on a terminal, and without --json */
+/* Asks whether to proceed, if it can and --yes is not given. 0 or -ECANCELED. */
 int ctl_confirm(const struct ctl *ctl, struct err *err);
 
 #endif

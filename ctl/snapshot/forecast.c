@@ -28,9 +28,8 @@ void forecast_fini(struct forecast *f)
     link_table_fini(&f->saved_files);
 }
 
-/* The bytes of a linked file count at its first name. row may be NULL. */
-static int measure(struct link_table *counted, struct span name, const struct cut_row *row,
-                   struct usage *out)
+int forecast_measure(struct link_table *counted, struct span name, const struct cut_row *row,
+                     struct usage *out)
 {
     uint64_t group = row != NULL ? row->rec.rec.links.group : 0;
 
@@ -50,9 +49,9 @@ int forecast_add(struct forecast *f, const struct name_pair *p)
 
     if (quota == NULL || p->difference == DIFF_KEPT || p->difference == DIFF_BLOCKED)
         return 0;
-    rc = measure(&f->live_files, p->name, p->live, &live);
+    rc = forecast_measure(&f->live_files, p->name, p->live, &live);
     if (rc == 0)
-        rc = measure(&f->saved_files, p->name, p->saved, &saved);
+        rc = forecast_measure(&f->saved_files, p->name, p->saved, &saved);
     for (; rc == 0 && quota != NULL; quota = quota->outer) {
         struct usage *growth = &f->growth[quota - f->quotas.rows];
 

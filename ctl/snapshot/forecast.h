@@ -25,6 +25,12 @@ static inline bool forecast_has_quotas(const struct forecast *f)
     return f->quotas.n > 0;
 }
 
+/*
+ * Sets *out to what a name counts for; row may be NULL. The bytes of a linked file count at the first
+ * of its names, which `counted` remembers. 0 or -errno.
+ */
+int forecast_measure(struct link_table *counted, struct span name, const struct cut_row *row,
+                     struct usage *out);
 int forecast_add(struct forecast *f, const struct name_pair *p); /* each pair once; 0 or -errno */
 int forecast_check(const struct forecast *f, struct err *err);   /* 0 or -EDQUOT */
 

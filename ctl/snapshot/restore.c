@@ -5,14 +5,11 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "common/base/limits.h"
-#include "common/cluster/tenancies.h"
-#include "common/proto/attrs/marker.h"
-#include "common/proto/key_class.h"
 #include "ctl/backup/into.h"
 #include "ctl/backup/placement.h"
 #include "ctl/backup/saved_range.h"
 #include "ctl/base/connection.h"
+#include "ctl/base/holders.h"
 #include "ctl/base/output.h"
 #include "ctl/snapshot/forecast.h"
 #include "ctl/snapshot/rollback.h"
@@ -120,22 +117,12 @@ static void print_plan(const struct restoration *r, const char *name)
     fflush(stdout);
 }
 
-static int warn_of_holder(void *arg, struct span tree, const struct stored_tenancy *found)
-{
-    const struct span *prefix = arg;
-
-    if (span_has_prefix(tree, *prefix) || span_has_prefix(*prefix, tree))
-        output_warn("warning: an exclusive mount on %s holds /%.*s; stop its service first",
-                    found->tenancy.host, (int)tree.len, (const char *)tree.data);
-    return 0;
-}
-
 static void warn_of_holders(struct cluster *cluster, struct span prefix)
 {
-    struct tenancies io = {.cluster = cluster, .timeout_ms = TIMEOUT_DEFAULT_MS};
-    struct span tree = prefix.len == 0 || key_is_marker(prefix) ? prefix : key_parent(prefix);
+    struct err holder = {0};
 
-    (void)tenancies_visit(&io, tree, warn_of_holder, &prefix);
+    if (holders_check(cluster, prefix, &holder) == -EBUSY)
+        output_warn("warning: %s", holder.msg);
 }
 
 static int report(const struct ctl *ctl, const struct restoration *r, bool applied)
@@ -204,7 +191,7 @@ static int plan_and_restore(struct ctl *ctl, struct restoration *r, struct err *
         rc = run_pass(r, err);
     progress_end(&r->progress);
     if (rc == 0 && r->counts[DIFF_MISSING] + r->counts[DIFF_BLOCKED] > 0)
-        rc = placement_check_range(ctl->cluster, buf_span(&r->compare.target), err);
+        rc = placement_check_range(ctl->cluster, buf_span(&r->compare.target), "restore", err);
     if (rc < 0)
         return err_wrap(err, rc, "nothing was changed");
     if (!ctl->json)

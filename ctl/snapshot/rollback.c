@@ -23,7 +23,12 @@ struct rollback {
     struct progress *progress;
     struct err *err;
     uint64_t seed;
-    bool keeps_live;
+    enum {
+        TARGET_EMPTY, /* so a key that exists is an error */
+        TARGET_KEPT,
+        TARGET_REPLACED,
+    } target;
+    bool makes_copies;
     uint64_t n_overtaken;
     struct id_map overtaken; /* the groups whose anchor somebody else has created */
     struct buf markers;      /* to be deleted at the end */
@@ -34,7 +39,7 @@ static int on_end(void *rollback, const struct key_change *c, int rc)
 {
     struct rollback *r = rollback;
 
-    if (rc == -EEXIST && r->keeps_live) {
+    if (rc == -EEXIST && r->target == TARGET_KEPT) {
         r->n_overtaken++;
         return c->rec.links.group != 0 ? id_map_set(&r->overtaken, c->rec.links.group, 1) : 0;
     }
@@ -49,10 +54,11 @@ static int restore_name(struct rollback *r, const struct name_pair *p)
 {
     const struct record *saved = &p->saved->rec.rec;
     uint64_t group = saved->links.group;
-    struct key_change c = {r->keeps_live ? CHANGE_CREATE : CHANGE_REPLACE, .key = p->name};
+    struct key_change c = {r->target == TARGET_REPLACED ? CHANGE_REPLACE : CHANGE_CREATE, p->name,
+                           .is_copy = r->makes_copies};
     struct span anchor = group != 0 ? link_table_find(r->anchors, group) : (struct span){0};
     /* The file's other live names must go first, and the anchor must be known to be this file. */
-    int rc = anchor.len > 0 ? key_writes_wait(r->writes, 0) : 0;
+    int rc = anchor.len > 0 && r->target != TARGET_EMPTY ? key_writes_wait(r->writes, 0) : 0;
 
     if (rc < 0)
         return rc;
@@ -73,7 +79,7 @@ int rollback_apply(struct rollback *r, const struct name_pair *p)
 {
     switch (p->difference) {
     case DIFF_NONE: /* a soft-deleted marker would not outlast a moment without entries */
-        if (r->keeps_live || !key_is_soft_deleted(p->name, p->saved->rec.rec.mode))
+        if (r->target == TARGET_KEPT || !key_is_soft_deleted(p->name, p->saved->rec.rec.mode))
             return 0;
         return restore_name(r, p);
     case DIFF_MISSING:
@@ -114,7 +120,10 @@ int rollback_new(struct comparison *compare, bool exempt, struct progress *progr
     }
     r->cluster = compare->cluster;
     r->anchors = &compare->saved_files;
-    r->keeps_live = compare->keeps_live;
+    r->target = compare->cut == NULL  ? TARGET_EMPTY
+                : compare->keeps_live ? TARGET_KEPT
+                                      : TARGET_REPLACED;
+    r->makes_copies = compare->into.len > 0;
     r->progress = progress;
     r->err = err;
     *out = r;
