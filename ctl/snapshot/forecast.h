@@ -26,8 +26,8 @@ static inline bool forecast_has_quotas(const struct forecast *f)
 }
 
 /*
- * Sets *out to what a name counts for; row may be NULL. The bytes of a linked file count at the first
- * of its names, which `counted` remembers. 0 or -errno.
+ * Sets *out to what a name counts for; row may be NULL. The bytes of a linked file count at its
+ * first name, which `counted` remembers. 0 or -errno.
  */
 int forecast_measure(struct link_table *counted, struct span name, const struct cut_row *row,
                      struct usage *out);

@@ -153,7 +153,7 @@ static int copy(struct ctl *ctl, struct copy *c)
         &c->progress);
 }
 
-/* A key may have any parts, but these are a mistaken path, and would not show as they were typed. */
+/* A key may have any parts, but "", "." and ".." would not show as they were typed. */
 static bool is_plain_path(struct span dir)
 {
     for (; dir.len > 0; dir = key_parent(dir)) {

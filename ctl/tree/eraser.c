@@ -108,7 +108,7 @@ static bool is_passed(const struct directory *d, const struct cut_page *page)
     return !page->more || !span_has_prefix(buf_span(&page->next), buf_span(&d->name));
 }
 
-/* Any state will do: mounts store a directory's times late, and one with entries keeps its rights. */
+/* Any state will do: mounts store its times late, and with entries it keeps its rights. */
 static int delete_directory(struct eraser *e, const struct directory *d)
 {
     bool is_gone;

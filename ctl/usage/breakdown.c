@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/proto/attrs/marker.h"
+#include "common/proto/keypath.h"
 
 /* --- rows --- */
 
@@ -52,6 +53,8 @@ int breakdown_add_directory(struct breakdown *b, struct span prefix, struct usag
 
 int breakdown_add_file(struct breakdown *b, struct span key, struct usage used)
 {
+    if (used.bytes == 0 && span_eq(key, span_str(ROOT_KEY))) /* the root's own key */
+        return 0;
     if (b->files.n >= 2 * (size_t)b->limit)
         keep_largest(&b->files, b->limit);
     return add_row(&b->files, key, 0, used);
@@ -123,6 +126,7 @@ int breakdown_add(struct breakdown *b, struct span key, const struct record *rec
     if (b->before_ns != INT64_MAX && (key_is_marker(key) || rec->mtime_ns >= b->before_ns))
         return 0;
     b->total = usage_plus(b->total, used);
+    b->is_of_file = level == 0 && !key_is_marker(key) && b->total.keys == 1;
     if (b->by_owner)
         return add_to_owner(b, rec->mode != 0 ? (int64_t)rec->uid : NO_OWNER, used);
     if (!key_is_marker(key) && level > 0 && level <= b->depth &&
@@ -145,7 +149,7 @@ struct usage breakdown_rest(const struct breakdown *b)
     const struct breakdown_rows *kinds[] = {&b->directories, &b->files, &b->owners};
     struct usage rest = b->total;
 
-    if (!b->by_owner && b->prefix.len > 0 && !key_is_marker(buf_span(&b->prefix)))
+    if (b->is_of_file && !b->by_owner)
         return (struct usage){0};
     for (size_t k = 0; k < sizeof(kinds) / sizeof(*kinds); k++)
         for (size_t i = 0; i < kinds[k]->n; i++)

@@ -31,6 +31,7 @@ struct breakdown {
     struct usage total;
     struct breakdown_rows directories, files, owners;
     /* Private: */
+    bool is_of_file;          /* its only key is the prefix itself */
     struct buf open;          /* the index of each directory of the last key, as a size_t */
     struct id_map owner_rows; /* by owner + 2: its index + 1 */
 };
@@ -45,7 +46,7 @@ int breakdown_add_file(struct breakdown *b, struct span key, struct usage used);
 void breakdown_finish(struct breakdown *b);
 void breakdown_fini(struct breakdown *b);
 
-/* Returns 1 for a key or directory that is directly in the prefix, 2 for one in those, and so on. */
+/* Returns 1 for a key or directory directly in the prefix, 2 for one in those, and so on. */
 unsigned breakdown_level(const struct breakdown *b, struct span name);
 /* Returns the part of the total that no row of level 1, and no owner's row, has. */
 struct usage breakdown_rest(const struct breakdown *b);

@@ -1,5 +1,5 @@
 /*
- * retained.h - fills a breakdown with the keys of a snapshot whose contents no live file has any more.
+ * retained.h - fills a breakdown with the keys of a snapshot whose contents no live file has.
  * A file that was only renamed is not among them; one that was changed in part counts in full.
  * Memory: a slot of an id_map for each live key, and for each that it counts.
  */

@@ -59,7 +59,8 @@ def frozen(cluster, *args, once):
 
 
 def frozen_copy(cluster):
-    return frozen(cluster, "copy", "src", "dst", once=lambda: cluster.http("HEAD", "/kv/dst/d00/sub/0001").status == 200)
+    return frozen(cluster, "copy", "src", "dst",
+                  once=lambda: cluster.http("HEAD", "/kv/dst/d00/sub/0001").status == 200)
 
 
 # --- copy ---
@@ -166,9 +167,11 @@ def test_copy_refuses_before_it_writes(cluster):
     set_quota(cluster, "exact", "--bytes=1000", "--keys=2")
     before = keys_of(cluster)
     for source, target, code, text in (
-            ("src", "other", 1, "exists"), ("src", "other/file", 1, "is a file"), ("src", "other/file/x", 1, "is a file"),
+            ("src", "other", 1, "exists"), ("src", "other/file", 1, "is a file"),
+            ("src", "other/file/x", 1, "is a file"),
             ("src", "src/in", 2, "into itself"), ("src", "src", 2, "into itself"), ("/", "x", 2, "into itself"),
-            ("src", "/", 2, "new directory"), ("src", "/mnt/x", 2, "new directory"), ("src", "a/../b", 2, "new directory"),
+            ("src", "/", 2, "new directory"), ("src", "/mnt/x", 2, "new directory"),
+            ("src", "a/../b", 2, "new directory"),
             ("none", "x", 1, "no directory"), ("other/file", "x", 1, "no directory"),
             ("src", "t" * 100, 1, "longer than"), ("src", "tight/x", 1, "quota exceeded")):
         for options in [], ["--dry-run"]:

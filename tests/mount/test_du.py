@@ -40,7 +40,8 @@ def test_rows_include_files_and_add_up(cluster, mount):
     deeper = du(cluster, "t/", "--depth=2")
     assert deeper.keys() - top.keys() == {"t/sub/a", "t/sub/in/"} and top.items() <= deeper.items()
     assert deeper["t/sub/a"][0] + deeper["t/sub/in/"][0] == 550
-    assert du(cluster, "t", "--limit=1") == {None: top[None], "t/big": (LARGE, 1), "t/sub/": (550, 5), "(other)": (10, 3)}
+    assert du(cluster, "t", "--limit=1") == {
+        None: top[None], "t/big": (LARGE, 1), "t/sub/": (550, 5), "(other)": (10, 3)}
     lines = kvctl(cluster, "du", "t", text=True).stdout.splitlines()
     assert [line.split()[-1] for line in lines[1:]] == ["t/", "t/big", "t/sub/", "t/small", "t/link", "(other)"]
     assert du(cluster, "t/link") == {None: (LARGE, 1)}
