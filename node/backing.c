@@ -83,6 +83,19 @@ static int check_reinstate(const struct backing *b, struct err *err)
     return 0;
 }
 
+static int open_rocksdb(struct backing *b, bool *fresh, struct err *err)
+{
+    const struct options *o = b->opts;
+    bool takes_default = o->compression == COMPRESSION_NOT_GIVEN && !data_dir_is_bound(b->dir);
+    int ret = store_rocksdb_open(b->dir, o->id, o->fsync, &b->store, fresh, &b->distrusted, err);
+
+    if (ret < 0)
+        return ret;
+    store_rocksdb_tune(b->store, o->cache_len, o->spin_down);
+    b->doubt = store_rocksdb_doubt(b->store);
+    return store_rocksdb_compress(b->store, takes_default ? COMPRESSION_ON : o->compression, err);
+}
+
 int backing_open(struct backing *b, const struct options *opts, backing_waits_fn *waits, void *arg,
                  struct err *err)
 {
@@ -100,15 +113,10 @@ int backing_open(struct backing *b, const struct options *opts, backing_waits_fn
     if (ret == 0 && opts->store == STORE_KIND_REDIS)
         ret = open_redis(b, waits, arg, &fresh, err);
     else if (ret == 0)
-        ret = store_rocksdb_open(b->dir, opts->id, opts->fsync, &b->store, &fresh, &b->distrusted,
-                                 err);
+        ret = open_rocksdb(b, &fresh, err);
     b->replaces = opts->store == STORE_KIND_ROCKSDB && set_aside_before(b->dir);
     if (ret == 0 && fresh)
         log_event(EVENT_NEW_DATA_DIRECTORY, "dir=%s", log_text(backing_name(b)));
-    if (ret == 0 && opts->store == STORE_KIND_ROCKSDB) {
-        store_rocksdb_tune(b->store, opts->cache_len, opts->spin_down);
-        b->doubt = store_rocksdb_doubt(b->store);
-    }
     if (b->doubt != NULL)
         log_event(EVENT_LOG_DOUBTFUL,
                   "dir=%s reason=%s effect=\"the last writes may be lost; all others are kept\"",

@@ -12,10 +12,10 @@ CLIENT = ["client/" + layer for layer in ["round", "blocks", "register", "rename
                                           "names", "usage", "keys", "move", "journal", "cut", "capture"]]
 LAYERS = {
     "common": ["base", "text", "host", "tls", "cli", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
-               "ring", "io", "transport",
+               "proto/encodings", "ring", "io", "transport",
                *CLIENT, "client", "lock", "keycache", "cluster", "status"],
-    "node": ["store", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica", "salvage",
-             "repair", "upkeep", "status", "http", "page", "routes",
+    "node": ["store", "store/wal", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica",
+             "salvage", "repair", "upkeep", "status", "http", "page", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
     "ctl": ["archive", "base", "status", "watch", "backup", "snapshot", "usage", "tree", "ring", "security", "deploy",

@@ -30,6 +30,7 @@ claim "only config*.c, json.c, saved.c, policy.c, common/status, kvctl, csi and 
     "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json|text/saved|status/(report|backup_jobs))\.c|node/s3/protocol/policy\.c|ctl/[a-z_/]+\.c|csi/plugin/probe\.c|csi/(kube|provisioner)/[a-z_]+\.[ch]|tests/.*')"
 claim "only session.c includes nghttp2" "$(only_in 'nghttp2' 'csi/grpc/session\.c')"
 claim "only hash.c includes xxhash" "$(only_in 'xxhash' 'common/base/hash\.c')"
+claim "only compressed.c includes zstd" "$(only_in 'zstd' 'common/proto/encodings/compressed\.c')"
 claim "only xml_read.c includes expat" "$(only_in 'expat' 'node/s3/protocol/xml_read\.c')"
 claim "libarchive is private to ctl/archive" "$(only_in 'archive' 'ctl/archive/[a-z_]+\.c')"
 claim "microhttpd is private to node/http and the mount's exporter" \

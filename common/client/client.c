@@ -77,6 +77,7 @@ int client_new(const struct client_opts *opts, struct client **out)
 
     layers->blocks = (struct blocks){.hooks = &block_hooks, .renewer = renewer_new(c)};
     deliveries_init(&layers->blocks.deliveries, c);
+    compressions_init(&layers->blocks.compressions);
 
     layers->registers.hooks = &register_hooks;
     turns_init(&layers->registers.turns);

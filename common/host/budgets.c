@@ -22,6 +22,7 @@ static const struct {
     [MEMORY_SKETCHES]     = {  4 * MIB,  MIB / 2}, /* those of about 60 MiB */
     [MEMORY_REWRITE]      = {  4 * MIB,  MIB / 2},
     [MEMORY_LATE_BLOCKS]  = { 32 * MIB,  8 * MIB},
+    [MEMORY_COMPRESSED]   = { 64 * MIB,  8 * MIB},
     [MEMORY_SPOOL]        = {512 * MIB, 32 * MIB}, /* the parts of 256 MiB, and their join */
     [MEMORY_DIRTY]        = {128 * MIB, 16 * MIB},
     [MEMORY_DIRTY_STUCK]  = {128 * MIB, 64 * MIB},

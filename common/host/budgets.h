@@ -16,6 +16,7 @@ enum memory_use {
     MEMORY_REWRITE, /* stored data that one copy loads at a time; the rest follows in steps */
     /* On their way to one replica that lags. Writers wait briefly, and then leave it to repair. */
     MEMORY_LATE_BLOCKS,
+    MEMORY_COMPRESSED, /* copies of blocks that wait to be sent; further ones travel plain */
     /*
      * Large flattened values for which no temporary file has room. Further ones fail with that
      * file's error: each needs all its parts at once, so waiting for each other would deadlock.

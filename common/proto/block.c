@@ -9,6 +9,7 @@
 #include "common/base/limits.h"
 
 #define FANOUT_BITS 6u
+#define HAS_COMPRESSED (UINT32_C(1) << 31) /* in the count of a list */
 
 _Static_assert(sizeof(struct block_ref) == 24, "a reference is its own encoding");
 _Static_assert(BLOCK_FANOUT == 1u << FANOUT_BITS, "block_reach() shifts");
@@ -177,15 +178,35 @@ int block_verify(struct block_ref ref, struct span bytes)
     return ref.level == 0 || index_is_well_formed(ref, bytes) ? 0 : -EBADMSG;
 }
 
+void block_list_encode_row(struct buf *out, const struct block *b)
+{
+    block_ref_encode(out, b->ref);
+    if (b->ref.level > 0)
+        block_ref_encode(out, b->origin);
+    buf_u32(out, (uint32_t)b->bytes.len);
+}
+
+static void encode_table(struct buf *out, const struct block *blocks, uint32_t count)
+{
+    buf_u32(out, count);
+    for (unsigned i = 0; i < (count & ~HAS_COMPRESSED); i++)
+        block_list_encode_row(out, &blocks[i]);
+}
+
 void block_list_encode_table(struct buf *out, const struct block *blocks, unsigned n)
 {
-    buf_u32(out, n);
-    for (unsigned i = 0; i < n; i++) {
-        block_ref_encode(out, blocks[i].ref);
-        if (blocks[i].ref.level > 0)
-            block_ref_encode(out, blocks[i].origin);
-        buf_u32(out, (uint32_t)blocks[i].bytes.len);
-    }
+    encode_table(out, blocks, n);
+}
+
+static size_t padding_after(uint64_t len)
+{
+    return (BLOCK_LIST_PADDED_TO - len % BLOCK_LIST_PADDED_TO) % BLOCK_LIST_PADDED_TO;
+}
+
+size_t block_list_encode_padded_table(struct buf *out, const struct block *blocks, unsigned n)
+{
+    encode_table(out, blocks, n | HAS_COMPRESSED);
+    return padding_after(block_list_len(blocks, n));
 }
 
 void block_list_encode(struct buf *out, const struct block *blocks, unsigned n)
@@ -215,17 +236,19 @@ static uint32_t read_row(struct cursor *table, struct block *out)
 int block_list_open(struct span encoded, struct block_list *out)
 {
     struct cursor c = cursor_of(encoded);
-    uint32_t n = encoded.len > 0 ? cursor_u32(&c) : 0;
+    uint32_t count = encoded.len > 0 ? cursor_u32(&c) : 0, n = count & ~HAS_COMPRESSED;
     struct cursor table = c;
     uint64_t total = 0;
     struct block block;
 
     for (uint32_t i = 0; i < n && c.err == 0; i++)
         total += read_row(&c, &block);
+    if (count & HAS_COMPRESSED)
+        total += padding_after(encoded.len - cursor_left(&c) + total);
     if (c.err != 0 || total != cursor_left(&c))
         return -EBADMSG;
     table.end = c.pos;
-    *out = (struct block_list){.n = n, .table = table, .bytes = c};
+    *out = (struct block_list){n, count & HAS_COMPRESSED, table, c};
     return 0;
 }
 

@@ -119,6 +119,8 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     snprintf(r->store, sizeof(r->store), "%s", text(self, "store"));
     r->keys = has_count ? number(status, "live_keys") : number(self, "keys");
     r->bytes = number(self, "bytes");
+    r->compresses = flag(self, "compresses");
+    r->saved_bytes = number(self, "saved_bytes");
     r->disk_free = number(self, "disk_free");
     r->disk_room = number(self, "disk_room");
     r->disk_total = number(self, "disk_total");

@@ -64,7 +64,9 @@ struct node_report {
     char version[32], store[32];
     char certificate_renewal[16]; /* as identity_renewal_name(); empty: not reported */
     uint64_t keys, bytes, disk_free, disk_total; /* disk_total 0: not known */
-    uint64_t disk_room;                          /* of disk_free: what it would still admit */
+    bool compresses;
+    uint64_t saved_bytes; /* by compression */
+    uint64_t disk_room;   /* of disk_free: what it would still admit */
     uint64_t behind, damaged, missing;
     bool disk_full; /* it has just refused data */
     enum { SCRUB_UNKNOWN, SCRUB_FIRST, SCRUB_COMPLETED } scrub;

@@ -25,6 +25,8 @@ static void add_details(struct table *t, const struct node_report *r)
     table_cell(t, "%s", r->version);
     table_cell(t, "%" PRIu64, r->keys);
     table_cell(t, "%s", quantity_size(r->bytes).text);
+    table_cell(t, "%s",
+               r->compresses || r->saved_bytes > 0 ? quantity_size(r->saved_bytes).text : "-");
     table_cell(t, "%s", r->disk_total > 0 ? quantity_size(r->disk_room).text : "-");
     table_cell(t, "%" PRIu64, max_u64(r->behind, r->missing) + r->damaged);
     table_cell(t, "%s", expires);
@@ -32,9 +34,9 @@ static void add_details(struct table *t, const struct node_report *r)
 
 static int print_nodes(const struct layout *l, const struct node_report *reports)
 {
-    static const char *const headings[] = {"NODE",         "ADDRESS", "STATE", "VERSION",
-                                           ">KEYS",        ">USED",   ">FREE", ">TO REPAIR",
-                                           "CERT EXPIRES", NULL};
+    static const char *const headings[] = {"NODE",       "ADDRESS",      "STATE",  "VERSION",
+                                           ">KEYS",      ">USED",        ">SAVED", ">FREE",
+                                           ">TO REPAIR", "CERT EXPIRES", NULL};
     struct table t;
 
     table_init(&t, headings);
@@ -136,6 +138,8 @@ static void put_details(struct json *j, const struct node_report *r)
     field_number(j, "format", FORMAT_NEWEST);
     field_number(j, "keys", r->keys);
     field_number(j, "bytes", r->bytes);
+    field_flag(j, "compresses", r->compresses);
+    field_number(j, "saved_bytes", r->saved_bytes);
     field_number(j, "disk_free", r->disk_free);
     field_number(j, "disk_room", r->disk_room);
     field_number(j, "disk_total", r->disk_total);

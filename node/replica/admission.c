@@ -1,6 +1,7 @@
 /* admission.c - finds what a request adds to this node's record, and asks the quotas for room. */
 #include <errno.h>
 
+#include "common/proto/encodings/compressed.h"
 #include "common/proto/key_class.h"
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
@@ -117,7 +118,7 @@ static int64_t data_len(struct span encoded)
     if (block_list_open(encoded, &list) < 0)
         return 0;
     while (block_list_next(&list, &b))
-        len += b.ref.level == 0 ? (int64_t)b.bytes.len : 0;
+        len += b.ref.level == 0 ? (int64_t)block_plain_len(&b) : 0;
     return len;
 }
 

@@ -259,7 +259,7 @@ static bool decide_to_walk(struct collector *c, uint64_t now_us)
     uint64_t cost, enough;
 
     (void)c->store->ops->stats(c->store, &stats); /* a store that cannot tell counts as small */
-    cost = walk_cost(stats.n_keys, stats.n_bytes);
+    cost = walk_cost(stats.n_keys, stats.n_bytes + stats.n_saved);
     enough = WALK_BYTES_GAIN * cost;
     if (c->justified_us != 0 && now_us >= c->justified_us) {
         c->justified_us = 0;
@@ -283,6 +283,13 @@ static bool may_begin(struct collector *c, uint64_t now_us)
            (!is_resting(c, now_us) && leases_want_cycle(c->r->leases) && decide_to_walk(c, now_us));
 }
 
+/* Returns false if there is nothing to do now. A failure leaves the blocks as they are. */
+static bool compress_step(struct collector *c)
+{
+    return c->store->ops->blocks_compress != NULL &&
+           c->store->ops->blocks_compress(c->store, collector_disk_is_full(c)) > 0;
+}
+
 /* Returns false if there is nothing to do now. */
 static bool step_locked(struct collector *c)
 {
@@ -292,7 +299,7 @@ static bool step_locked(struct collector *c)
     switch (c->phase) {
     case IDLE:
         if (!may_begin(c, start_us) || !leases_begin_cycle(c->r->leases))
-            return false;
+            return compress_step(c);
         ret = begin_cycle(c);
         break;
     case MARK:

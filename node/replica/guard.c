@@ -10,6 +10,7 @@
 
 #include "common/base/log.h"
 #include "common/base/minmax.h"
+#include "common/proto/encodings/compressed.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/stored_tree.h"
 
@@ -79,13 +80,16 @@ int guard_check_head(struct replica_request *rq)
 static int check_unchanged(struct replica_request *rq, const struct block *b)
 {
     struct block_buffer stored;
-    uint8_t state = BLOCK_ABSENT;
+    struct block plain = *b;
+    uint8_t state = BLOCK_ABSENT, room[BLOCK_LEN_MAX];
     int err = block_buffer_init(&stored, rq->r, 1);
 
     if (err == 0)
+        err = block_expand(&plain, room);
+    if (err == 0)
         err =
             block_buffer_load(&stored, rq->r->opts.store, span_of(&b->ref, sizeof(b->ref)), &state);
-    if (err == 0 && state == BLOCK_PRESENT && !span_eq(stored.blocks[0].bytes, b->bytes))
+    if (err == 0 && state == BLOCK_PRESENT && !span_eq(stored.blocks[0].bytes, plain.bytes))
         err = request_fail(rq, -EACCES, "a stored block has this name and other contents");
     block_buffer_fini(&stored);
     return err;

@@ -6,7 +6,8 @@
 #include <string.h>
 
 #include "common/base/id_map.h"
-#include "common/proto/delta.h"
+#include "common/proto/encodings/compressed.h"
+#include "common/proto/encodings/delta.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/stored_tree.h"
 #include "node/store/lending.h"
@@ -19,7 +20,7 @@ struct expansion {
     struct replica_request *rq;
     unsigned n_reads; /* of data blocks */
     uint64_t read_us;
-    uint8_t origin[BLOCK_LEN_MAX];
+    uint8_t stored[BLOCK_LEN_MAX], expanded[BLOCK_LEN_MAX]; /* an origin */
 };
 
 /* Naming an origin takes its whole reference, with which the token could fetch it as well. */
@@ -28,21 +29,32 @@ static int load_origin(void *arg, struct block_ref ref, struct span *out)
     struct expansion *x = arg;
     struct replica *r = x->rq->r;
     uint64_t began_us = replica_now_us(r);
-    int len;
+    struct block origin = {.ref = ref};
+    int len, err;
 
-    if (r->opts.store->ops->blocks_get(r->opts.store, &ref, 1, x->origin, &len) < 0 ||
+    if (r->opts.store->ops->blocks_get(r->opts.store, &ref, 1, x->stored, &len) < 0 ||
         len == -ENOENT)
         return -ENOENT;
-    *out = span_of(x->origin, len > 0 ? (size_t)len : 0);
-    if (block_verify(ref, *out) < 0) {
+    origin.bytes = span_of(x->stored, len > 0 ? (size_t)len : 0);
+    err = block_expand(&origin, x->expanded);
+    if (err == -EBADMSG)
         replica_report_tree(r, x->rq->m.key);
+    if (err < 0)
         return -ENOENT;
-    }
+    *out = origin.bytes;
     if (ref.level == 0) {
         x->n_reads++;
         x->read_us += replica_now_us(r) - began_us;
     }
     return 0;
+}
+
+bool staging_has_compressed(const struct replica_request *rq)
+{
+    struct block_list list;
+
+    return !(rq->m.flags & MSG_DELTAS) && block_list_open(request_body(rq), &list) == 0 &&
+           list.has_compressed;
 }
 
 int staging_expand(struct replica_request *rq)
@@ -81,7 +93,7 @@ struct staging {
     struct replica *r;
     struct block *blocks;
     unsigned n;
-    uint64_t n_bytes;
+    uint64_t n_bytes;     /* if all were plain */
     struct id_map places; /* block id to its first index in `blocks`, plus 1 */
     struct buf named;     /* references of the blocks and of their children */
 };
@@ -91,13 +103,23 @@ static int add_block(struct staging *st, const struct block *b)
     uint64_t id = block_id(b->ref);
 
     st->blocks[st->n++] = *b;
-    st->n_bytes += b->bytes.len;
+    st->n_bytes += block_plain_len(b);
     block_ref_encode(&st->named, b->ref);
     if (b->ref.level > 0)
         buf_add_span(&st->named, b->bytes);
     if (id_map_get(&st->places, id) == 0 && id_map_set(&st->places, id, st->n) < 0)
         return -ENOMEM;
     return st->named.err;
+}
+
+/* A node that this one pulls from has expanded the block when it took it. */
+static int verify(const struct replica_request *rq, const struct block_list *list, struct block b)
+{
+    uint8_t room[BLOCK_LEN_MAX];
+
+    if (!list->has_compressed && block_is_compressed(&b))
+        return -EBADMSG;
+    return rq->m.flags & MSG_FROM ? block_verify_stored(&b) : block_expand(&b, room);
 }
 
 static int parse(struct staging *st, struct replica_request *rq)
@@ -110,13 +132,20 @@ static int parse(struct staging *st, struct replica_request *rq)
         return request_fail(rq, -EINVAL, "the block list is malformed");
     if (list.n > BLOCKS_MAX)
         return request_fail(rq, -EFBIG, "a list has at most %u blocks, not %u", BLOCKS_MAX, list.n);
+    if (list.has_compressed && !rq->r->opts.store->compresses)
+        return request_fail(rq, -EINVAL, "this node takes no compressed blocks");
     st->blocks = calloc(list.n + 1, sizeof(*st->blocks));
     if (st->blocks == NULL)
         return -ENOMEM;
     while (err == 0 && block_list_next(&list, &b)) {
-        if (block_verify(b.ref, b.bytes) < 0)
+        err = verify(rq, &list, b);
+        if (err == -EBADMSG)
             return request_fail(rq, -EINVAL, "block %u is malformed or fails its checksum", st->n);
-        err = add_block(st, &b);
+        if (err == 0)
+            err = add_block(st, &b);
+        if (st->n_bytes > BLOCK_LIST_LEN_MAX)
+            return request_fail(rq, -EFBIG, "a list expands to at most %u bytes",
+                                BLOCK_LIST_LEN_MAX);
     }
     return err;
 }

@@ -19,5 +19,7 @@ int staging_expand(struct replica_request *rq);
  * rq->lacks_blocks is set. Call without the key's lock. 0, or an error recorded in rq.
  */
 int staging_store(struct replica_request *rq, struct block_ref root);
+/* True if some of the blocks that have arrived are compressed, and so more work than they seem. */
+bool staging_has_compressed(const struct replica_request *rq);
 
 #endif

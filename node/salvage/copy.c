@@ -3,9 +3,11 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/base/limits.h"
 #include "common/base/minmax.h"
+#include "common/proto/encodings/compressed.h"
 #include "common/proto/record.h"
 
 /* to: room for BLOCK_LEN_MAX bytes, which *out borrows. */
@@ -13,13 +15,18 @@ static int read_block(const struct copier *c, struct block_ref ref, uint8_t *to,
 {
     for (unsigned i = 0; i < c->n_sources; i++) {
         struct store *s = c->sources[i];
-        int len = -ENOENT;
+        uint8_t room[BLOCK_LEN_MAX];
+        struct block plain;
+        int len = -ENOENT, err;
 
         if (s->ops->blocks_get(s, &ref, 1, to, &len) < 0 || len < 0)
             continue;
-        *out = (struct block){.ref = ref, .bytes = span_of(to, (size_t)len)};
-        if (block_verify(ref, out->bytes) == 0)
-            return 0;
+        *out = plain = (struct block){.ref = ref, .bytes = span_of(to, (size_t)len)};
+        err = block_expand(&plain, room);
+        if (err == 0 && !c->target->compresses)
+            out->bytes = span_of(memmove(to, plain.bytes.data, plain.bytes.len), plain.bytes.len);
+        if (err != -EBADMSG)
+            return err;
     }
     return -EBADMSG;
 }

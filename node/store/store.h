@@ -57,6 +57,7 @@ struct store_stats {
     uint64_t disk_free, disk_total, n_keys;
     uint64_t disk_room; /* of disk_free: what new data may still take */
     uint64_t n_bytes; /* roughly what keys, records and values take */
+    uint64_t n_saved; /* what its blocks would take beyond that if none were compressed */
 };
 
 #define STORE_DROP_MAX 255U
@@ -168,6 +169,11 @@ struct store_ops {
      * -errno, which is -EAGAIN if it is put off. One thread at a time. NULL: dropping does that.
      */
     int (*blocks_compact)(struct store *s);
+    /*
+     * Compresses some blocks that were put plain. Waits for a lull in the puts, unless is_urgent.
+     * Returns as blocks_compact() does, and never runs beside it. May be NULL.
+     */
+    int (*blocks_compress)(struct store *s, bool is_urgent);
 
     /*
      * A consistent view of all keys in byte order. iter_record() returns the record as it was put.
@@ -229,7 +235,11 @@ struct store_ops {
 
 struct store {
     const struct store_ops *ops;
+    bool compresses; /* it is given blocks in their compressed form (compressed.h) */
 };
+
+/* As --compress gives it. Not given: as before, and on in a new data directory. */
+enum store_compression { COMPRESSION_NOT_GIVEN, COMPRESSION_ON, COMPRESSION_OFF };
 
 enum store_fsync { STORE_FSYNC_ALWAYS, STORE_FSYNC_EVERYSEC, STORE_FSYNC_NEVER };
 extern const char *const store_fsync_names[]; /* as --fsync names them; ends with NULL */

@@ -20,7 +20,6 @@ static_libraries = {
     ['RocksDB', 'rocksdb', dependency('rocksdb', method: 'pkg-config').version()],
     ['Snappy', 'snappy', dependency('snappy').version()],
     ['LZ4', 'lz4', dependency('liblz4').version()],
-    ['Zstandard', 'zstd', dependency('libzstd').version()],
     ['zlib', 'z', dependency('zlib').version()],
     ['bzip2', 'bz2', bzip2_version],
     ['hiredis', 'hiredis', hiredis.version()],
@@ -37,11 +36,11 @@ foreach program, libraries : static_libraries
   foreach library : libraries
     lines += '@0@ @1@\\n'.format(library[0], library[2])
     archives += cc.find_library(library[1], static: true)
-    # Otherwise the system's libcurl would call this zlib or Zstandard instead of its own.
+    # Otherwise the system's libcurl would call this zlib instead of its own.
     link_args += '-Wl,--exclude-libs=lib@0@.a'.format(library[1])
   endforeach
   if program == 'kvnode'
-    archives += [cc.find_library('stdc++'), cc.find_library('m')]
+    archives += [zstd, cc.find_library('stdc++'), cc.find_library('m')]
   endif
   source = configure_file(input: 'linked.c.in', output: 'linked_@0@.c'.format(program), configuration: {'lines': lines})
   linked += {program: declare_dependency(sources: source, link_args: link_args, dependencies: archives)}

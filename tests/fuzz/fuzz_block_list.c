@@ -32,6 +32,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct block_list list;
     struct block *blocks;
     struct buf again = {0};
+    size_t n_zeros = 0;
     unsigned n = 0;
     int err = block_list_open(span_of(data, size), &list);
 
@@ -44,8 +45,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     while (block_list_next(&list, &blocks[n]))
         claim_block(blocks[n++]);
     CLAIM(n == list.n);
-    block_list_encode(&again, blocks, n);
-    CLAIM(span_eq(buf_span(&again), span_of(data, size)));
+    if (list.has_compressed)
+        n_zeros = block_list_encode_padded_table(&again, blocks, n);
+    else
+        block_list_encode_table(&again, blocks, n);
+    for (unsigned i = 0; i < n; i++)
+        buf_add_span(&again, blocks[i].bytes);
+    CLAIM(n_zeros < BLOCK_LIST_PADDED_TO &&
+          span_eq(buf_span(&again), span_of(data, size - n_zeros)));
     CLAIM(block_list_open(span_of(data, size - 1), &list) == -EBADMSG);
     buf_fini(&again);
     free(blocks);

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
-#include "common/proto/delta.h"
-#include "common/proto/sketch.h"
+#include "common/proto/encodings/delta.h"
+#include "common/proto/encodings/sketch.h"
 #include "tests/fuzz/fuzz.h"
 
 static uint8_t old_bytes[BLOCK_LEN_MAX];

@@ -11,6 +11,8 @@ import re
 
 import pytest
 
+from clusters.networked import CLIENT, NODES, NetworkedCluster
+from features.compression import saved
 from host.cgroups import MemoryGroup
 from kvtest import Cluster, Mount, need_fuse, unavailable_on_host, wait_until
 
@@ -23,8 +25,8 @@ pytestmark = pytest.mark.root
 
 
 @contextlib.contextmanager
-def small_machines(*options, n_nodes=1, **arguments):
-    class SmallCluster(Cluster):
+def small_machines(*options, n_nodes=1, has_link=False, **arguments):
+    class SmallCluster(NetworkedCluster if has_link else Cluster):
         def command(self, i, extra=()):
             return of_nodes[i - 1].prefix + super().command(i, extra)
 
@@ -37,16 +39,21 @@ def small_machines(*options, n_nodes=1, **arguments):
                                    for _ in range(1 + n_nodes)]
         except OSError as error:
             unavailable_on_host(f"a cgroup with a memory limit: {error}")
-        cluster = stack.enter_context(SmallCluster(n_nodes, rf=n_nodes, **arguments))
-        mount = stack.enter_context(Mount(cluster.config_path, cluster.dir / "mnt", options, prefix=of_mount.prefix))
+        nodes = {"nodes": NODES[:n_nodes]} if has_link else {"n": n_nodes}
+        cluster = stack.enter_context(SmallCluster(rf=n_nodes, **nodes, **arguments))
+        prefix = of_mount.prefix
+        if has_link:
+            cluster.machines.limit(CLIENT, 1000)
+            prefix = prefix + cluster.machines[CLIENT].prefix()
+        mount = stack.enter_context(Mount(cluster.config_path, cluster.dir / "mnt", options, prefix=prefix))
         yield cluster, mount.path
         for name, process in *(("node", node) for node in cluster.procs.values()), ("mount", mount.proc):
             assert process.poll() is None
             print(name, re.search(r"VmHWM.*", pathlib.Path(f"/proc/{process.pid}/status").read_text())[0])
 
 
-def write_and_read_together(top, file_mib):
-    pattern = os.urandom(file_mib * MIB + 2 * N_PROGRAMS)
+def write_and_read_together(top, file_mib, alphabet=bytes(range(256))):
+    pattern = os.urandom(file_mib * MIB + 2 * N_PROGRAMS).translate(alphabet)
 
     def pieces(i):
         """Each file begins at another offset, so they share no blocks."""
@@ -70,6 +77,13 @@ def write_and_read_together(top, file_mib):
 def test_128_programs():
     with small_machines("timeout=30", fsync="never") as (_, top):
         write_and_read_together(top, 4)
+
+
+def test_128_programs_whose_data_travels_compressed():
+    """It shrinks only to a half, so the compressed copies are large too."""
+    with small_machines("timeout=30", has_link=True, fsync="never") as (cluster, top):
+        write_and_read_together(top, 4, b"0123456789abcdef" * 16)
+        assert saved(cluster, 1) > N_PROGRAMS * MIB
 
 
 @pytest.mark.soak

@@ -29,7 +29,7 @@ BUILD_PATHS = "node/kvnode", "fs/kvfs", "ctl/kvctl"
 CSI_PROGRAMS = "kvfs-csi-plugin", "kvfs-csi-provisioner", "kvfs-csi-volumes"
 # The default build needs these. A later Debian has them only if it was upgraded from 12.
 OLD_LIBRARIES = "librocksdb7.8 libhiredis0.14 libfuse3-3"
-LINKED = {"kvnode": ["RocksDB", "Snappy", "LZ4", "Zstandard", "zlib", "bzip2", "hiredis"], "kvfs": ["libfuse"],
+LINKED = {"kvnode": ["RocksDB", "Snappy", "LZ4", "zlib", "bzip2", "hiredis"], "kvfs": ["libfuse"],
           "kvctl": [], **dict.fromkeys(CSI_PROGRAMS, ["protobuf-c"])}
 OTHER_ROCKSDB = "tests/compat/test_other_rocksdb.py"
 CONFIG = "/etc/kvfs/cluster.json"

@@ -8,9 +8,9 @@
 #include <string.h>
 
 #include "common/proto/batch_frame.h"
-#include "common/proto/delta.h"
+#include "common/proto/encodings/delta.h"
 #include "common/proto/scope.h"
-#include "common/proto/sketch.h"
+#include "common/proto/encodings/sketch.h"
 #include "tests/lib/unit/replica_rig.h"
 #include "tests/lib/unit/replica_shortcuts.h"
 

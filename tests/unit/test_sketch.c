@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "common/base/hash.h"
-#include "common/proto/sketch.h"
+#include "common/proto/encodings/sketch.h"
 #include "tests/lib/rng.h"
 
 static uint8_t block[BLOCK_LEN_MAX], excerpt[SKETCH_LEN + BLOCK_LEN_MAX];

@@ -10,8 +10,8 @@
 #include "common/base/minmax.h"
 #include "common/client/blocks/tree.h"
 #include "common/client/blocks/tree_builder.h"
-#include "common/proto/delta.h"
-#include "common/proto/sketch.h"
+#include "common/proto/encodings/delta.h"
+#include "common/proto/encodings/sketch.h"
 #include "tests/lib/models/sparse.h"
 
 #define N_SEEDS 40u

@@ -105,7 +105,7 @@ enum phase {
     PHASE_UNMOUNT, /* mounts are no longer restarted */
 };
 
-/* When clients use deltas and excerpts. */
+/* When clients use deltas, excerpts and compression. */
 enum encodings {
     ENCODINGS_MEASURED, /* as shipped */
     ENCODINGS_FORCED,

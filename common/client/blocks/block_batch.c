@@ -7,7 +7,8 @@
 #include <string.h>
 
 #include "common/client/blocks/block_map.h"
-#include "common/proto/delta.h"
+#include "common/proto/encodings/compressed.h"
+#include "common/proto/encodings/delta.h"
 
 int block_batch_add(struct block_batch *b, struct block_ref ref, struct block_ref origin,
                     struct value bytes)
@@ -36,28 +37,43 @@ int block_batch_add_block(struct block_batch *b, const struct block *block, stru
     if (added.unchanged != 0) {
         b->deltas_len += bytes.len;
         b->changed_len += delta_changed_len(&added);
+    } else {
+        b->saved_len += block_plain_len(&added) - bytes.len;
     }
     return 0;
 }
 
+static int add_copy(struct rope *out, struct span bytes)
+{
+    struct value shared = {0};
+    int err = value_copy(bytes, &shared);
+
+    if (err == 0)
+        err = rope_add(out, shared);
+    value_fini(&shared);
+    return err;
+}
+
 int block_batch_encode(const struct block_batch *b, struct rope *out)
 {
+    static const uint8_t zeros[BLOCK_LIST_PADDED_TO];
     struct buf copied = {0};
-    struct value shared = {0};
+    size_t n_zeros = 0;
     int err;
 
     if (b->n == 0)
         return 0;
     if (b->deltas_len > 0)
         delta_list_encode(&copied, b->blocks, b->n);
+    else if (b->saved_len > 0)
+        n_zeros = block_list_encode_padded_table(&copied, b->blocks, b->n);
     else
         block_list_encode_table(&copied, b->blocks, b->n);
-    err = copied.err < 0 ? copied.err : value_copy(buf_span(&copied), &shared);
-    if (err == 0)
-        err = rope_add(out, shared);
+    err = copied.err < 0 ? copied.err : add_copy(out, buf_span(&copied));
     for (size_t i = 0; b->deltas_len == 0 && i < b->bytes.n && err == 0; i++)
         err = rope_add(out, b->bytes.pieces[i]);
-    value_fini(&shared);
+    if (err == 0 && n_zeros > 0)
+        err = add_copy(out, span_of(zeros, n_zeros));
     buf_fini(&copied);
     return err;
 }
@@ -120,6 +136,25 @@ int block_batch_add_all(struct block_batch *b, const struct block_batch *from)
 
     for (unsigned i = 0; i < from->n && err == 0; i++)
         err = block_batch_add_from(b, from, i);
+    return err;
+}
+
+int block_batch_add_expanded(struct block_batch *b, const struct block_batch *from)
+{
+    uint8_t room[BLOCK_LEN_MAX];
+    int err = 0;
+
+    for (unsigned i = 0; i < from->n && err == 0; i++) {
+        struct block block = from->blocks[i];
+        struct value plain = {0};
+
+        err = block_expand(&block, room);
+        if (err == 0)
+            err = value_copy(block.bytes, &plain);
+        if (err == 0)
+            err = block_batch_add_block(b, &block, plain);
+        value_fini(&plain);
+    }
     return err;
 }
 

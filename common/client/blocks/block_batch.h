@@ -12,6 +12,7 @@ struct block_batch {
     struct rope bytes;
     size_t deltas_len;  /* of those bytes, the ones of deltas (delta.h) */
     size_t changed_len; /* and of these, the ones that travel */
+    size_t saved_len;   /* by blocks that are compressed (compressed.h); never beside deltas */
 };
 
 /* References the bytes. 0 or -ENOMEM. */
@@ -33,6 +34,8 @@ int block_batch_dependencies(const struct block_batch *b, struct buf *refs);
 /* These append one block of `from`, or all, referencing their bytes. 0 or -ENOMEM. */
 int block_batch_add_from(struct block_batch *b, const struct block_batch *from, unsigned i);
 int block_batch_add_all(struct block_batch *b, const struct block_batch *from);
+/* Appends the blocks of `from` in their plain form. 0, -ENOMEM or -EBADMSG. */
+int block_batch_add_expanded(struct block_batch *b, const struct block_batch *from);
 /* Appends one block of `from`, not as a delta. A partial one needs its origin. 0 or -ENOMEM. */
 int block_batch_add_whole(struct block_batch *b, const struct block_batch *from, unsigned i,
                           struct span origin);

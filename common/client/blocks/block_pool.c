@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "common/client/blocks/stripes.h"
-#include "common/proto/sketch.h"
+#include "common/proto/encodings/sketch.h"
 
 static void note_missing(struct block_pool *pool, struct block_ref ref, uint64_t offset,
                          uint32_t omitted)

@@ -8,7 +8,8 @@
  * each block once, and one that was away catches up with a file that never stops changing.
  *
  * A replica that fails to pull the blocks of a STAGE (MSG_FROM) is sent them. One that cannot
- * expand deltas, even after a transfer of their origins, is sent whole blocks.
+ * expand deltas, even after a transfer of their origins, is sent whole blocks. One that refuses
+ * compressed blocks is sent plain ones.
  *
  * Small ACCEPTs that queue for a replica merge into the last of them, which then takes one sync,
  * and leaves out the blocks that were replaced meanwhile. In a rapid series of patches, those to a
@@ -51,7 +52,9 @@ struct deliveries {
  */
 int delivery_attach(struct round *r, const struct block_batch *batch, struct block_ref root,
                     struct span donors);
-/* The same for the ACCEPT of a record that some replica has. flat: its value, unless a tree. */
+/* Lets a leg that is not sent yet carry this plain form of a compressed batch. 0 or -ENOMEM. */
+int delivery_use_plain(struct leg *leg, const struct block_batch *plain);
+/* As delivery_attach(), for the ACCEPT of a stored record. flat: its value, unless a tree. */
 int delivery_attach_record(struct round *r, const struct record *rec, struct value flat);
 /* Returns -ESTALE or -EBADMSG if a leg failed since no replica has some block intact; else 0. */
 int delivery_lost_blocks(const struct round *r);

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
-#include "common/proto/sketch.h"
+#include "common/proto/encodings/sketch.h"
 
 static bool keeps_base(const struct overlay *l, const struct extent *e)
 {

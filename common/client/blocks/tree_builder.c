@@ -14,8 +14,8 @@
 #include "common/client/blocks/partial_block.h"
 #include "common/client/blocks/tree.h"
 #include "common/host/budgets.h"
-#include "common/proto/delta.h"
-#include "common/proto/sketch.h"
+#include "common/proto/encodings/delta.h"
+#include "common/proto/encodings/sketch.h"
 
 /* A little more than 4 MiB, which therefore fits one message at any alignment. */
 #define FLUSH_DATA_BLOCKS 132u

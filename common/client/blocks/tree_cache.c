@@ -6,7 +6,7 @@
 
 #include "common/client/blocks/block_map.h"
 #include "common/host/budgets.h"
-#include "common/proto/sketch.h"
+#include "common/proto/encodings/sketch.h"
 
 struct tree_cache {
     pthread_mutex_t lock;

@@ -6,6 +6,7 @@
 #ifndef KVFS_COMMON_CLIENT_ROUND_LINK_METER_H
 #define KVFS_COMMON_CLIENT_ROUND_LINK_METER_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #define LINK_METER_PERIOD_US 15000000U /* a call counts for one or two such periods */
@@ -15,6 +16,7 @@ struct link_period {
     uint64_t busy_us;    /* of all calls */
     uint64_t longest_us; /* of one call, which may have had to connect */
     uint64_t least_us;   /* for a block */
+    bool has_fast_call;  /* among those that are longer than a shaper's burst */
 };
 
 /* {0} has measured nothing. */
@@ -28,5 +30,7 @@ struct link_meter {
 void link_meter_note(struct link_meter *m, uint64_t now_us, uint64_t n_bytes, uint64_t link_us);
 /* Returns the time of BLOCK_LEN_MAX bytes, or 0 if too little has been measured lately. */
 uint64_t link_meter_block_us(const struct link_meter *m, uint64_t now_us);
+/* True if the link has lately been seen to move blocks faster than they can be compressed. */
+bool link_meter_is_fast(const struct link_meter *m, uint64_t now_us);
 
 #endif

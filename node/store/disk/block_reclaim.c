@@ -148,15 +148,20 @@ static int compact_tables(struct disk *s)
     return 1;
 }
 
-int disk_blocks_compact(struct store *base)
+int disk_reclaim_packs(struct disk *s)
 {
-    struct disk *s = disk_of(base);
     struct row_key rows[STEP_ROWS];
     int ret = row_list(s->rocks, row_first(ROW_GARBAGE), rows, STEP_ROWS);
 
-    if (ret == 0)
-        return compact_tables(s);
-    if (ret > 0)
-        ret = reclaim_packs(s, rows, (unsigned)ret);
+    if (ret <= 0)
+        return ret;
+    ret = reclaim_packs(s, rows, (unsigned)ret);
     return ret < 0 ? ret : 1;
+}
+
+int disk_blocks_compact(struct store *base)
+{
+    int ret = disk_reclaim_packs(disk_of(base));
+
+    return ret == 0 ? compact_tables(disk_of(base)) : ret;
 }

@@ -25,6 +25,13 @@ struct row_key row_of_pack(uint64_t pack)
     return key_of(ROW_PACK, &rest, sizeof(rest));
 }
 
+struct row_key row_of_plain_pack(uint64_t pack)
+{
+    uint64_t rest = htole64(pack);
+
+    return key_of(ROW_PLAIN_PACK, &rest, sizeof(rest));
+}
+
 struct row_key row_of_garbage(uint64_t pack, uint64_t id)
 {
     uint64_t rest[] = {htole64(pack), htole64(id)};
@@ -88,14 +95,15 @@ int row_list(struct rocks *r, struct row_key after, struct row_key *out, unsigne
 static struct location location_decode(struct span row)
 {
     struct cursor c = cursor_of(row);
-    struct location at = {.kind = LOCATION_INLINE, .len = cursor_u32(&c)};
+    struct location at = {.kind = LOCATION_INLINE, .len = cursor_u16(&c)};
 
+    at.saved_len = cursor_u16(&c);
     if (cursor_left(&c) > 0) {
         at.kind = LOCATION_PACK;
         at.pack = cursor_u64(&c);
         at.offset = cursor_u32(&c);
     }
-    if (c.err < 0 || cursor_left(&c) > 0 || at.len > BLOCK_LEN_MAX)
+    if (c.err < 0 || cursor_left(&c) > 0 || at.len + at.saved_len > BLOCK_LEN_MAX)
         return (struct location){.kind = LOCATION_CORRUPT};
     return at;
 }
@@ -144,7 +152,7 @@ int location_scan(struct rocks *r, const struct block_ref *refs, unsigned n, str
 
 void location_put(struct rocks_batch *b, struct block_ref ref, struct location at)
 {
-    uint32_t row[] = {htole32(at.len), htole32((uint32_t)at.pack),
+    uint32_t row[] = {htole32(at.len | at.saved_len << 16), htole32((uint32_t)at.pack),
                       htole32((uint32_t)(at.pack >> 32)), htole32(at.offset)};
 
     row_put(b, row_of_block(ROW_LOCATION, ref),

@@ -6,9 +6,12 @@
  * that a truncated MANIFEST has lost.
  *
  *   1, reference           the bytes of an inline block
- *   2, reference           its location: u32 length; if it is in a pack, u64 pack and u32 offset
+ *   2, reference           its location: u16 length, u16 bytes that compression has saved; if it is
+ *                          in a pack, u64 pack and u32 offset
  *   3, u64 pack            the references of all blocks that were written to the pack, in order
  *   4, u64 pack, u64 id    empty: the pack has lost blocks, whose space is not reclaimed yet
+ *   5, ...                 see expiries.h
+ *   6, u64 pack            empty: nobody has tried to compress the pack's blocks yet
  */
 #ifndef KVFS_NODE_STORE_DISK_BLOCK_ROWS_H
 #define KVFS_NODE_STORE_DISK_BLOCK_ROWS_H
@@ -16,7 +19,7 @@
 #include "common/proto/block.h"
 #include "node/store/disk/rocks.h"
 
-enum row_kind { ROW_BYTES = 1, ROW_LOCATION, ROW_PACK, ROW_GARBAGE, ROW_EXPIRY /* expiries.h */ };
+enum row_kind { ROW_BYTES = 1, ROW_LOCATION, ROW_PACK, ROW_GARBAGE, ROW_EXPIRY, ROW_PLAIN_PACK };
 
 struct row_key {
     uint8_t len;
@@ -25,12 +28,13 @@ struct row_key {
 
 struct row_key row_of_block(enum row_kind kind, struct block_ref ref);
 struct row_key row_of_pack(uint64_t pack);
+struct row_key row_of_plain_pack(uint64_t pack);
 /* id is unique, so that reclaiming a pack deletes only the rows that it has seen. */
 struct row_key row_of_garbage(uint64_t pack, uint64_t id);
 /* Returns a key below all others of its kind. */
 struct row_key row_first(enum row_kind kind);
 struct block_ref row_ref(struct row_key key); /* of ROW_BYTES and ROW_LOCATION */
-uint64_t row_pack(struct row_key key);        /* of ROW_PACK and ROW_GARBAGE */
+uint64_t row_pack(struct row_key key);        /* of the kinds that name a pack */
 
 /* As rocks_get(), rocks_batch_put() and rocks_batch_delete(). */
 int row_get(struct rocks *r, struct row_key key, struct rocks_slice *out);
@@ -43,6 +47,7 @@ struct location {
     enum { LOCATION_ABSENT, LOCATION_CORRUPT, LOCATION_INLINE, LOCATION_PACK } kind;
     uint32_t len, offset;
     uint64_t pack;
+    uint32_t saved_len; /* not 0: the block is compressed (compressed.h) */
 };
 
 /* Looks a block up. Blocks. 0, also if it is absent, or the error of the database. */

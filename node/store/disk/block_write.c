@@ -1,19 +1,23 @@
 /* block_write.c - puts and drops blocks. Each call is one atomic write of the database. */
 #include "node/store/disk/blocks.h"
 
+#include <endian.h>
 #include <errno.h>
 
 #include "common/base/clock.h"
+#include "common/proto/encodings/compressed.h"
 #include "node/store/disk/block_rows.h"
 
 /* Below this, the two syncs of a new file cost more than writing the bytes twice. */
 #define PACK_LEN_MIN (256u << 10)
+#define STATE_SAVED "saved"
 
 /* One write in the making. Only the writer of the queue makes one, so its lookups stay true. */
 struct change {
     struct disk *disk;
     struct rocks_batch *batch;
     struct location noted; /* the last location whose pack got a ROW_GARBAGE */
+    int64_t n_saved;       /* more bytes than before, by compression */
 };
 
 static bool is_data(const struct block *b)
@@ -31,6 +35,7 @@ static int discard(struct change *c, struct block_ref ref)
     if (err < 0 || at.kind == LOCATION_ABSENT)
         return err;
     row_delete(c->batch, row_of_block(ROW_LOCATION, ref));
+    c->n_saved -= at.saved_len;
     if (at.kind != LOCATION_PACK) {
         row_delete(c->batch, row_of_block(ROW_BYTES, ref));
         atomic_fetch_add(&s->inline_garbage, at.len);
@@ -43,14 +48,12 @@ static int discard(struct change *c, struct block_ref ref)
 
 static int raise_format(struct change *c)
 {
-    static const uint8_t needed = DISK_FORMAT_BLOCKS;
     struct buf format = {0};
     int err = disk_state_get(&c->disk->base, "format", &format);
 
-    c->disk->has_block_format = err == 0 && format.data[0] >= needed;
+    c->disk->has_block_format = err == 0 && format.data[0] >= DISK_FORMAT_BLOCKS;
     if (err == 0 && !c->disk->has_block_format)
-        rocks_batch_put(c->batch, ROCKS_STATE, span_str("format"), span_of(&needed, 1),
-                        (struct span){0});
+        disk_batch_format(c->disk, c->batch, DISK_FORMAT_BLOCKS);
     buf_fini(&format);
     return err;
 }
@@ -61,16 +64,21 @@ static int add_rows(struct change *c, const struct block *blocks, unsigned n,
 {
     struct buf packed = {0};
     uint32_t offset = 0;
+    bool has_compressed = false;
     int err = c->disk->has_block_format ? 0 : raise_format(c);
 
     for (unsigned i = 0; i < n && err == 0; i++) {
         const struct block *b = &blocks[i];
         struct location at = {.kind = LOCATION_INLINE, .len = (uint32_t)b->bytes.len};
 
+        at.saved_len = (uint32_t)block_plain_len(b) - at.len;
+        c->n_saved += at.saved_len;
+        has_compressed |= at.saved_len > 0;
         if (is_data(b)) /* an index block is never in a pack, so its rows are just replaced */
             err = discard(c, b->ref);
         if (pack != NULL && is_data(b)) {
-            at = (struct location){LOCATION_PACK, at.len, offset, value_file_id(pack)};
+            at =
+                (struct location){LOCATION_PACK, at.len, offset, value_file_id(pack), at.saved_len};
             offset += at.len;
             block_ref_encode(&packed, b->ref);
         } else {
@@ -82,9 +90,37 @@ static int add_rows(struct change *c, const struct block *blocks, unsigned n,
         row_put(c->batch, row_of_pack(value_file_id(pack)), buf_span(&packed));
     else
         atomic_store(&c->disk->inline_put_us, clock_now_us());
+    if (pack != NULL && !has_compressed && c->disk->base.compresses)
+        row_put(c->batch, row_of_plain_pack(value_file_id(pack)), (struct span){0});
     if (err == 0)
         err = packed.err;
     buf_fini(&packed);
+    return err;
+}
+
+void disk_blocks_load_saved(struct disk *s)
+{
+    struct buf row = {0};
+    struct cursor c;
+
+    (void)disk_state_get(&s->base, STATE_SAVED, &row);
+    c = cursor_of(buf_span(&row));
+    atomic_store(&s->n_saved, cursor_u64(&c));
+    buf_fini(&row);
+}
+
+static int change_write(struct change *c)
+{
+    int64_t sum = (int64_t)atomic_load(&c->disk->n_saved) + c->n_saved;
+    uint64_t n_saved = sum > 0 ? (uint64_t)sum : 0, row = htole64(n_saved);
+    int err;
+
+    if (c->n_saved != 0)
+        rocks_batch_put(c->batch, ROCKS_STATE, span_str(STATE_SAVED), span_of(&row, sizeof(row)),
+                        (struct span){0});
+    err = disk_write(c->disk, c->batch);
+    if (err == 0)
+        atomic_store(&c->disk->n_saved, n_saved);
     return err;
 }
 
@@ -100,7 +136,7 @@ int disk_write_after_blocks(struct disk *s, struct rocks_batch *batch)
     n = block_queue_peek(s->queue, queued);
     err = add_rows(&c, queued, n, NULL);
     if (err == 0)
-        err = disk_write(s, batch);
+        err = change_write(&c);
     if (err == 0)
         block_queue_pop(s->queue, n);
     block_queue_release(s->queue);
@@ -134,7 +170,7 @@ static int change_begin(struct disk *s, struct change *out)
 static int change_end(struct change *c, int err)
 {
     if (err == 0 && !rocks_batch_is_empty(c->batch))
-        err = disk_write(c->disk, c->batch);
+        err = change_write(c);
     block_queue_release(c->disk->queue);
     rocks_batch_free(c->batch);
     return err;
@@ -170,6 +206,24 @@ static int fill_pack(struct store_file *pack, const struct block *blocks, unsign
     return err < 0 ? err : value_file_finish(pack);
 }
 
+/* Takes the file, which has just been begun. */
+static int finish_pack(struct disk *s, struct store_file *pack, const struct block *blocks,
+                       unsigned n)
+{
+    int err = fill_pack(pack, blocks, n);
+
+    if (err == 0) {
+        err = put_rows(s, blocks, n, pack);
+        if (err < 0 && err != -ENOMEM)
+            disk_doubt_file(s, pack, err);
+    }
+    if (err == 0)
+        value_file_keep(pack);
+    else
+        value_file_abort(pack);
+    return err;
+}
+
 enum caching { CACHED, UNCACHED };
 
 static int put_pack(struct disk *s, const struct block *blocks, unsigned n, uint64_t data_len,
@@ -181,33 +235,42 @@ static int put_pack(struct disk *s, const struct block *blocks, unsigned n, uint
     if (err == 0 && caching == UNCACHED)
         value_file_skip_cache(pack);
     if (err == 0)
-        err = fill_pack(pack, blocks, n);
-    if (err == 0) {
-        err = put_rows(s, blocks, n, pack);
-        if (err < 0 && err != -ENOMEM)
-            disk_doubt_file(s, pack, err);
-    }
+        err = finish_pack(s, pack, blocks, n);
     if (err == 0)
-        value_file_keep(pack);
-    else
-        value_file_abort(pack);
+        plain_packs_note_put(&s->plain_packs);
     return err == -EDQUOT ? -ENOSPC : err;
+}
+
+int disk_blocks_repack(struct disk *s, const struct block *blocks, unsigned n)
+{
+    struct store_file *pack = NULL;
+    uint64_t len = 0;
+    int err;
+
+    for (unsigned i = 0; i < n; i++)
+        len += blocks[i].bytes.len;
+    err = value_file_begin(s->values, len, &pack);
+    if (err < 0)
+        return err;
+    value_file_force_sync(pack);
+    return finish_pack(s, pack, blocks, n);
 }
 
 static int put(struct disk *s, const struct block *blocks, unsigned n, bool sync,
                enum caching caching)
 {
-    uint64_t len = 0, data_len = 0;
+    uint64_t len = 0, data_len = 0, plain_len = 0;
 
     for (unsigned i = 0; i < n; i++) {
         len += blocks[i].bytes.len;
         data_len += is_data(&blocks[i]) ? blocks[i].bytes.len : 0;
+        plain_len += is_data(&blocks[i]) ? block_plain_len(&blocks[i]) : 0;
         if (blocks[i].bytes.len > BLOCK_LEN_MAX || len > UINT32_MAX)
             return -EFBIG;
     }
     if (atomic_load(&s->broken))
         return -EIO;
-    if (data_len >= PACK_LEN_MIN)
+    if (plain_len >= PACK_LEN_MIN)
         return put_pack(s, blocks, n, data_len, caching);
     if (len > 0 && !reserve_admits(s->reserve, len, true))
         return -ENOSPC;

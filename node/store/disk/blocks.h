@@ -11,6 +11,7 @@
  *   block_write.c    put and drop
  *   block_read.c     has, get and list
  *   block_reclaim.c  gives back the space of dropped blocks
+ *   plain_packs.c    compresses packs in the background
  */
 #ifndef KVFS_NODE_STORE_DISK_BLOCKS_H
 #define KVFS_NODE_STORE_DISK_BLOCKS_H
@@ -29,6 +30,15 @@ int disk_blocks_list(struct store *base, struct block_ref after, struct block_re
                      unsigned cap);
 int disk_blocks_compact(struct store *base);
 
+/* Reads the state "saved" when the store is opened. It counts as 0 if it cannot be read. */
+void disk_blocks_load_saved(struct disk *s);
+/*
+ * Stores the data blocks of a pack anew, which needs only the room that deletes have, and syncs
+ * them in any mode. Their old pack becomes garbage.
+ */
+int disk_blocks_repack(struct disk *s, const struct block *blocks, unsigned n);
+/* Gives back the space of some packs. Returns 1 if there were any, 0, or -errno. */
+int disk_reclaim_packs(struct disk *s);
 /* As disk_write(), together with or after all blocks that were put before. */
 int disk_write_after_blocks(struct disk *s, struct rocks_batch *batch);
 /* Writes the queued blocks, if there are any. Fails as disk_write() does. */

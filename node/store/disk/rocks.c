@@ -20,8 +20,8 @@
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 #include "common/host/budgets.h"
-#include "node/store/disk/wal_check.h"
-#include "node/store/disk/wal_files.h"
+#include "node/store/wal/wal_check.h"
+#include "node/store/wal/wal_files.h"
 
 /* A shard must hold several of the 1 MiB indexes and filters that versions up to 0.4.0 wrote. */
 #define CACHE_SHARD_BITS 1
@@ -30,6 +30,8 @@
 #define LOG_REMOVAL_MS 1000u
 #define OPEN_FILES_MAX 512
 /* One compaction rewrites at most this much (more if level 0, the newest tables, is large) ... */
+#define TABLE_ZSTD_LEVEL 1
+#define ZLIB_WINDOW_BITS (-14) /* the default, which cannot be left out */
 #define REWRITE_LEN_MAX (384ull << 20)
 /* ... and all together this much: two at a time, the first of all of level 0 and of the next. */
 #define REWRITE_ROOM_MAX (1ull << 30)
@@ -218,7 +220,8 @@ static rocksdb_options_t *make_family_options(rocksdb_block_based_table_options_
     rocksdb_options_set_memtable_prefix_bloom_size_ratio(o, 0.01);
     rocksdb_options_set_memtable_whole_key_filtering(o, 1);
     rocksdb_options_set_block_based_table_factory(o, t);
-    rocksdb_options_set_compression(o, rocksdb_no_compression);
+    rocksdb_options_set_compression(o, rocksdb_no_compression); /* until rocks_compress() */
+    rocksdb_options_set_compression_options(o, ZLIB_WINDOW_BITS, TABLE_ZSTD_LEVEL, 0, 0);
     rocksdb_options_set_write_buffer_size(
         o, memory_budget(MEMORY_WRITE_BUFFER) / (family == ROCKS_META ? 2 : 1));
     rocksdb_options_set_max_write_buffer_number(o, 2);
@@ -857,17 +860,24 @@ int rocks_sync(struct rocks *r)
     return err;
 }
 
-void rocks_let_rewrite(struct rocks *r, bool may)
+static void set_option(struct rocks *r, unsigned family, const char *name, const char *value)
 {
-    static const char *const name = "disable_auto_compactions";
-    const char *value = may ? "false" : "true";
     char *text = NULL;
 
-    for (unsigned f = 0; f < ROCKS_N_FAMILIES; f++) {
-        rocksdb_set_options_cf(r->db, r->families[f], 1, &name, &value, &text);
-        (void)take_error(r, text); /* logged; it takes effect in memory all the same */
-        text = NULL;
-    }
+    rocksdb_set_options_cf(r->db, r->families[family], 1, &name, &value, &text);
+    (void)take_error(r, text); /* logged; it takes effect in memory all the same */
+}
+
+void rocks_let_rewrite(struct rocks *r, bool may)
+{
+    for (unsigned f = 0; f < ROCKS_N_FAMILIES; f++)
+        set_option(r, f, "disable_auto_compactions", may ? "false" : "true");
+}
+
+void rocks_compress(struct rocks *r)
+{
+    set_option(r, ROCKS_DATA, "compression", "kZSTD");
+    set_option(r, ROCKS_STATE, "compression", "kZSTD");
 }
 
 int rocks_rewrite_room(struct rocks *r, uint64_t *out)

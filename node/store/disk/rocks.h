@@ -15,7 +15,7 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
-#include "node/store/disk/manifest.h"
+#include "node/store/wal/manifest.h"
 
 enum rocks_family { ROCKS_STATE, ROCKS_META, ROCKS_DATA, ROCKS_N_FAMILIES };
 
@@ -139,6 +139,8 @@ int rocks_sync(struct rocks *r);
  * until as much is free as all that it was rewriting. This call itself writes a little to the disk.
  */
 void rocks_let_rewrite(struct rocks *r, bool may);
+/* Compresses the tables that are written from now on, but not the records', which lookups read. */
+void rocks_compress(struct rocks *r);
 /*
  * Sets *out to the most bytes that compaction needs until the tables that it replaces are removed.
  */

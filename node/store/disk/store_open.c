@@ -51,6 +51,12 @@ void disk_close(struct store *base)
     free(s);
 }
 
+static bool is_known_format(struct span f)
+{
+    return (f.len == 1 || (f.len == 2 && f.data[1] == 1)) && f.data[0] > 0 &&
+           f.data[0] <= DISK_FORMAT_NEWEST;
+}
+
 /*
  * Writes the format into a new database, and refuses one that a newer program wrote.
  *
@@ -66,10 +72,11 @@ static int check_format(struct disk *s, bool *fresh, struct err *err)
 
     if (ret == -ENOENT)
         *fresh = true;
-    else if (ret == 0 && (text.len != 1 || text.data[0] == 0 || text.data[0] > DISK_FORMAT_NEWEST))
+    else if (ret == 0 && !is_known_format(buf_span(&text)))
         ret = -EPROTO;
     else if (ret == 0)
         format = text.data[0];
+    s->has_compressed = text.len == 2;
     if (ret == 0 || ret == -ENOENT)
         ret = disk_state_put(&s->base, "format", span_of(&format, 1));
     if (ret == -EPROTO)
@@ -223,6 +230,8 @@ static int open_parts(struct disk *s, bool lossy, bool *fresh, struct err *err)
     }
     if (ret == 0)
         ret = check_format(s, fresh, err);
+    if (ret == 0)
+        disk_blocks_load_saved(s);
     if (ret == 0)
         s->db_fd = open(db, O_PATH | O_DIRECTORY | O_CLOEXEC);
 out:

@@ -18,6 +18,8 @@
  */
 int store_rocksdb_open(const char *dir, const char *node_id, enum store_fsync mode,
                        struct store **out, bool *fresh, bool *distrusted, struct err *err);
+/* Applies --compress, and remembers it. Call before other threads use the store. 0 or -errno. */
+int store_rocksdb_compress(struct store *s, enum store_compression wanted, struct err *err);
 /*
  * Call before other threads use the store. cache_len: bytes for parts of tables; 0: the default.
  * spins_down: probe() leaves the disk alone while nothing else is written.

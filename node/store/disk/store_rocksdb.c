@@ -617,6 +617,14 @@ int disk_state_get(struct store *base, const char *name, struct buf *out)
     return out->err;
 }
 
+void disk_batch_format(const struct disk *s, struct rocks_batch *batch, uint8_t number)
+{
+    const uint8_t bytes[] = {number, 1};
+
+    rocks_batch_put(batch, ROCKS_STATE, span_str("format"), span_of(bytes, 1 + s->has_compressed),
+                    (struct span){0});
+}
+
 static int write_state(struct disk *s, const char *name, struct span value)
 {
     struct rocks_batch *batch = rocks_batch_new(s->rocks);
@@ -624,7 +632,10 @@ static int write_state(struct disk *s, const char *name, struct span value)
 
     if (batch == NULL)
         return -ENOMEM;
-    rocks_batch_put(batch, ROCKS_STATE, span_str(name), value, (struct span){0});
+    if (strcmp(name, "format") == 0 && value.len == 1)
+        disk_batch_format(s, batch, value.data[0]);
+    else
+        rocks_batch_put(batch, ROCKS_STATE, span_str(name), value, (struct span){0});
     err = rocks_write(batch, true);
     rocks_batch_free(batch);
     return err;
@@ -663,6 +674,7 @@ static int disk_stats(struct store *base, struct store_stats *out)
     if (err == 0)
         err = rocks_size(s->rocks, &stats.n_bytes);
     stats.n_bytes += value_dir_size(s->values);
+    stats.n_saved = atomic_load(&s->n_saved);
     if (err < 0)
         return err;
     *out = stats;
@@ -865,6 +877,7 @@ const struct store_ops disk_ops = {
     .blocks_get = disk_blocks_get,
     .blocks_list = disk_blocks_list,
     .blocks_compact = disk_blocks_compact,
+    .blocks_compress = plain_packs_compress,
     .iter_new = disk_iter_new,
     .iter_seek = disk_iter_seek,
     .iter_valid = disk_iter_valid,

@@ -41,7 +41,7 @@ struct value_dir {
 struct store_file {
     struct value_dir *dir;
     int fd;
-    bool left, skips_cache;
+    bool left, skips_cache, syncs;
     uint64_t id, size, written, started; /* started: so much is on its way to the disk */
 };
 
@@ -357,6 +357,7 @@ int value_file_begin(struct value_dir *d, uint64_t size, struct store_file **out
     if (f == NULL)
         return -ENOMEM;
     f->dir = d;
+    f->syncs = d->sync;
     f->size = size;
     f->id = value_dir_next_id(d);
     file_name(f->id, name);
@@ -390,6 +391,11 @@ static int disk_failed(struct value_dir *d, int err)
 void value_file_skip_cache(struct store_file *f)
 {
     f->skips_cache = true;
+}
+
+void value_file_force_sync(struct store_file *f)
+{
+    f->syncs = true;
 }
 
 int value_file_write(struct store_file *f, struct span part)
@@ -434,7 +440,7 @@ int value_file_finish(struct store_file *f)
 {
     if (f->written != f->size)
         return -EINVAL;
-    if (!f->dir->sync)
+    if (!f->syncs)
         return 0;
     if (fdatasync(f->fd) < 0)
         return disk_failed(f->dir, -errno);

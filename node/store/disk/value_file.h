@@ -69,6 +69,8 @@ bool value_dir_needs_sweep(const struct value_dir *d);
 int value_file_begin(struct value_dir *d, uint64_t size, struct store_file **out);
 /* Keeps the file out of the page cache, as far as possible. Call it before the first write. */
 void value_file_skip_cache(struct store_file *f);
+/* Has value_file_finish() sync the file, even if the directory does not. */
+void value_file_force_sync(struct store_file *f);
 int value_file_write(struct store_file *f, struct span part);
 /*
  * Call when all bytes are written. If the directory syncs, the file and its name are then on the

@@ -2,6 +2,7 @@
 #include "tests/whole/checks/disks.h"
 
 #include "common/base/log.h"
+#include "common/proto/encodings/compressed.h"
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
 #include "common/proto/record.h"
@@ -55,6 +56,7 @@ static bool check_keys(const struct layout *l, key_check_fn *check, struct err *
 
 static bool is_tree_intact(struct store *s, struct block_ref root)
 {
+    static uint8_t plain[BLOCK_LEN_MAX];
     uint8_t bytes[BLOCK_LEN_MAX];
     struct span block;
     int len;
@@ -63,7 +65,7 @@ static bool is_tree_intact(struct store *s, struct block_ref root)
         return true;
     (void)s->ops->blocks_get(s, &root, 1, bytes, &len);
     block = span_of(bytes, len > 0 ? (size_t)len : 0);
-    if (len < 0 || block_verify(root, block) < 0)
+    if (len < 0 || block_expand(&(struct block){root, .bytes = block}, plain) < 0)
         return false;
     for (unsigned i = 0; root.level > 0 && i < block_n_refs(block); i++)
         if (!is_tree_intact(s, block_ref_at(block, i)))

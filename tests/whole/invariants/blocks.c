@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/proto/encodings/compressed.h"
 #include "common/base/minmax.h"
 #include "tests/whole/checks/staging.h"
 #include "tests/whole/invariants/mirror.h"
@@ -83,8 +84,11 @@ void observe_block_put(const struct vt_machine *m, const struct block *block)
 {
     struct stored_block *b = block_named(block->ref);
     struct cursor sum = cursor_of(span_of(block->ref.sum, sizeof(block->ref.sum)));
+    static uint8_t room[BLOCK_LEN_MAX];
+    struct block plain = *block;
 
-    REQUIRE(DURABLE, hash_xxh3(block->bytes) == cursor_u64(&sum),
+    (void)block_expand(&plain, room);
+    REQUIRE(DURABLE, hash_xxh3(plain.bytes) == cursor_u64(&sum),
             "%s stores a block that does not match its name", m->name);
     if (block->ref.level > 0 && b->children.len == 0)
         buf_add_span(&b->children, block->bytes);

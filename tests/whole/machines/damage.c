@@ -2,6 +2,7 @@
 #include "tests/whole/machines/damage.h"
 
 #include "common/base/log.h"
+#include "common/proto/encodings/compressed.h"
 #include "common/proto/record.h"
 #include "tests/whole/invariants/changes.h"
 #include "tests/whole/machines/disk.h"
@@ -97,7 +98,8 @@ bool damage_remains(const struct node *n)
         int len;
 
         (void)s->ops->blocks_get(s, &ref, 1, bytes, &len);
-        if (len > 0 && block_verify(ref, span_of(bytes, (size_t)len)) < 0)
+        if (len > 0 &&
+            block_verify_stored(&(struct block){ref, .bytes = span_of(bytes, (size_t)len)}) < 0)
             return true;
     }
     return false;

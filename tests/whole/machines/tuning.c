@@ -1,11 +1,15 @@
 /*
  * tuning.c - shrinks the nodes' pages and batches in some worlds. A world has so few keys that
  * listings, bulk copies and collections would otherwise end in their first step. Its links are
- * mostly too fast for deltas and excerpts, so some worlds use those regardless.
+ * mostly too fast for deltas and excerpts, and its files too small for compression, so some worlds
+ * use those regardless.
  */
 #include <errno.h>
 
+#include "common/client/blocks/compression.h"
+#include "common/client/blocks/delivery.h"
 #include "common/client/blocks/encoding.h"
+#include "common/proto/encodings/compressed.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/staging.h"
 #include "tests/whole/report/tally.h"
@@ -43,6 +47,43 @@ REPLACES(encoding_prefers_excerpt);
 bool __wrap_encoding_prefers_excerpt(const struct health *h, struct span key, uint64_t now_us)
 {
     return world.encodings != ENCODINGS_MEASURED || __real_encoding_prefers_excerpt(h, key, now_us);
+}
+
+REPLACES(compression_choose);
+bool __wrap_compression_choose(struct client *c, const struct lineup *replicas,
+                               const struct block_batch *batch)
+{
+    if (world.encodings == ENCODINGS_MEASURED)
+        return __real_compression_choose(c, replicas, batch);
+    return batch->deltas_len == 0 && chance(800);
+}
+
+/* As if the node had restarted with --compress off since its last HELLO. */
+REPLACES(delivery_use_plain);
+int __wrap_delivery_use_plain(struct leg *leg, const struct block_batch *plain)
+{
+    if (world.encodings == ENCODINGS_FORCED && chance(300))
+        return 0;
+    return __real_delivery_use_plain(leg, plain);
+}
+
+REPLACES(block_list_expand);
+int __wrap_block_list_expand(struct value *list)
+{
+    tally_add(TOPIC_WORLD, "compressed blocks that a client has read", 1);
+    return __real_block_list_expand(list);
+}
+
+REPLACES(staging_store);
+int __wrap_staging_store(struct replica_request *rq, struct block_ref root)
+{
+    bool has_compressed = staging_has_compressed(rq), is_pull = rq->m.flags & MSG_FROM;
+    int err = __real_staging_store(rq, root);
+
+    tally_add(TOPIC_WORLD, "compressed blocks that were sent", has_compressed && !is_pull);
+    tally_add(TOPIC_WORLD, "compressed blocks that were pulled", has_compressed && is_pull);
+    tally_add(TOPIC_WORLD, "compressed blocks that were refused", has_compressed && err == -EINVAL);
+    return err;
 }
 
 REPLACES(staging_expand);

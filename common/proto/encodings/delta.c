@@ -1,12 +1,12 @@
 /* delta.c - compares, encodes and expands the slots of blocks. */
-#include "common/proto/delta.h"
+#include "common/proto/encodings/delta.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/minmax.h"
-#include "common/proto/sketch.h"
+#include "common/proto/encodings/sketch.h"
 
 #define N_SLOTS 64U
 #define SECTOR_LEN (BLOCK_LEN_MAX / N_SLOTS)

@@ -8,8 +8,8 @@
  * An *excerpt* is a sketch, followed by the parts that a mask does not omit. Bit 0 of a mask is the
  * first part.
  */
-#ifndef KVFS_COMMON_PROTO_SKETCH_H
-#define KVFS_COMMON_PROTO_SKETCH_H
+#ifndef KVFS_COMMON_PROTO_ENCODINGS_SKETCH_H
+#define KVFS_COMMON_PROTO_ENCODINGS_SKETCH_H
 
 #include "common/proto/block.h"
 

@@ -8,8 +8,8 @@
  * A delta list is a table (u32 count; for each block its reference, its origin, a u64 mask and a
  * u32 length), and then the bytes of all changed slots in that order.
  */
-#ifndef KVFS_COMMON_PROTO_DELTA_H
-#define KVFS_COMMON_PROTO_DELTA_H
+#ifndef KVFS_COMMON_PROTO_ENCODINGS_DELTA_H
+#define KVFS_COMMON_PROTO_ENCODINGS_DELTA_H
 
 #include "common/proto/block.h"
 

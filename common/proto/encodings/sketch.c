@@ -3,7 +3,7 @@
  * combination. The library exposes neither half, so this follows the specification, whose "block"
  * is a part. test_sketch.c compares it with the library.
  */
-#include "common/proto/sketch.h"
+#include "common/proto/encodings/sketch.h"
 
 #include <assert.h>
 #include <endian.h>
