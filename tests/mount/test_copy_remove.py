@@ -42,15 +42,9 @@ def frozen(cluster, *args, once):
     """Runs the block while kvctl is stopped, from the moment that once() is true."""
     with subprocess.Popen([KVCTL, "--config", cluster.config_path, *args], stdout=subprocess.DEVNULL,
                           stderr=subprocess.PIPE) as process:
-        def has_begun():
-            process.send_signal(signal.SIGSTOP)
-            if once():
-                return True
-            process.send_signal(signal.SIGCONT)
-            return False
-
         try:
-            wait_until(has_begun, 60, "kvctl has begun", interval_s=0.002)
+            wait_until(once, 60, "kvctl has begun", interval_s=0.001)
+            process.send_signal(signal.SIGSTOP)
             yield process
             process.send_signal(signal.SIGCONT)
             process.errors = process.communicate(timeout=200)[1].decode()
@@ -85,11 +79,12 @@ def test_a_copy_is_like_its_source_and_independent(make_cluster, n_nodes):
     assert described(top / "src") == before
 
 
-def test_a_copy_shares_blocks(cluster):
+def test_a_copy_shares_blocks(make_cluster):
     def received():
         lines = cluster.http("GET", "/metrics").body.splitlines()
         return sum(float(line.split()[-1]) for line in lines if line.startswith(b"kvfs_http_received_bytes_total"))
 
+    cluster = make_cluster(n=3)
     data = random.Random(1).randbytes(16 << 20)
     load(cluster, "src", {"large": data})
     cluster.wait_same(["src/large"], 60, "all nodes have the file")
@@ -122,13 +117,13 @@ def test_a_copy_is_of_one_instant(cluster):
     assert contents(cluster, "dst/") == files
 
 
-@pytest.mark.parametrize("signum", [signal.SIGKILL, signal.SIGINT])
+@pytest.mark.parametrize("signum", [signal.SIGKILL, signal.SIGTERM])
 def test_an_interrupted_copy_looks_unfinished_and_can_be_repeated(cluster, mount, signum):
     (mount.path / "src").mkdir(0o751)
     load(cluster, "src", MANY)
     with frozen_copy(cluster) as process:
         process.send_signal(signum)
-    assert process.returncode == (1 if signum == signal.SIGINT else -signum)
+    assert process.returncode == (1 if signum == signal.SIGTERM else -signum)
     assert (mount.path / "dst").stat().st_mode & 0o7777 == 0
     assert run(cluster, "snapshot", "list")["snapshots"] == []
     assert "unfinished copy itself" in refusal(cluster, "copy", "dst", "third")
