@@ -11,7 +11,7 @@
  *   3, u64 pack            the references of all blocks that were written to the pack, in order
  *   4, u64 pack, u64 id    empty: the pack has lost blocks, whose space is not reclaimed yet
  *   5, ...                 see expiries.h
- *   6, u64 pack            empty: nobody has tried to compress the pack's blocks yet
+ *   6, u64 pack            empty: the pack is plain, and waits to be compressed
  */
 #ifndef KVFS_NODE_STORE_DISK_BLOCK_ROWS_H
 #define KVFS_NODE_STORE_DISK_BLOCK_ROWS_H

@@ -64,7 +64,6 @@ static int add_rows(struct change *c, const struct block *blocks, unsigned n,
 {
     struct buf packed = {0};
     uint32_t offset = 0;
-    bool has_compressed = false;
     int err = c->disk->has_block_format ? 0 : raise_format(c);
 
     for (unsigned i = 0; i < n && err == 0; i++) {
@@ -73,7 +72,6 @@ static int add_rows(struct change *c, const struct block *blocks, unsigned n,
 
         at.saved_len = (uint32_t)block_plain_len(b) - at.len;
         c->n_saved += at.saved_len;
-        has_compressed |= at.saved_len > 0;
         if (is_data(b)) /* an index block is never in a pack, so its rows are just replaced */
             err = discard(c, b->ref);
         if (pack != NULL && is_data(b)) {
@@ -90,8 +88,6 @@ static int add_rows(struct change *c, const struct block *blocks, unsigned n,
         row_put(c->batch, row_of_pack(value_file_id(pack)), buf_span(&packed));
     else
         atomic_store(&c->disk->inline_put_us, clock_now_us());
-    if (pack != NULL && !has_compressed && c->disk->base.compresses)
-        row_put(c->batch, row_of_plain_pack(value_file_id(pack)), (struct span){0});
     if (err == 0)
         err = packed.err;
     buf_fini(&packed);
@@ -179,10 +175,18 @@ static int change_end(struct change *c, int err)
 static int put_rows(struct disk *s, const struct block *blocks, unsigned n,
                     const struct store_file *pack)
 {
+    bool is_promising = pack != NULL && s->base.compresses && plain_pack_is_promising(blocks, n);
     struct change c;
     int err = change_begin(s, &c);
 
-    return err < 0 ? err : change_end(&c, add_rows(&c, blocks, n, pack));
+    if (err < 0)
+        return err;
+    if (is_promising)
+        row_put(c.batch, row_of_plain_pack(value_file_id(pack)), (struct span){0});
+    err = change_end(&c, add_rows(&c, blocks, n, pack));
+    if (is_promising)
+        plain_packs_note_put(&s->plain_packs);
+    return err;
 }
 
 /* Writes and syncs the data blocks, with one call for those that are adjacent in memory. */
@@ -236,8 +240,6 @@ static int put_pack(struct disk *s, const struct block *blocks, unsigned n, uint
         value_file_skip_cache(pack);
     if (err == 0)
         err = finish_pack(s, pack, blocks, n);
-    if (err == 0)
-        plain_packs_note_put(&s->plain_packs);
     return err == -EDQUOT ? -ENOSPC : err;
 }
 

@@ -1,5 +1,5 @@
 /*
- * plain_packs.c - samples a pack, and puts its blocks again in their compressed form.
+ * plain_packs.c - puts the blocks of a pack again, in their compressed form.
  *
  * That is an ordinary put, which turns the old pack into garbage. So a crash at any point leaves
  * each block in one intact form, and at most repeats the work.
@@ -13,8 +13,8 @@
 #include "common/proto/encodings/compressed.h"
 #include "node/store/disk/blocks.h"
 
-#define STEP_PACKS 16U /* are sampled in one step, which rewrites at most one */
-#define N_SAMPLES 4U
+#define STEP_PACKS 16U /* of one step, which rewrites at most one */
+#define N_SAMPLES 3U
 /* A pack that keeps more of its size is not worth a second write, and slower reads. */
 #define KEPT_PERCENT_MAX 40U
 #define LULL_US 1000000U
@@ -27,6 +27,30 @@ struct repacking {
     struct buf bytes;
     uint64_t plain_len;
 };
+
+static bool shrinks_enough(uint64_t plain_len, uint64_t len)
+{
+    return len < plain_len && len * 100 <= plain_len * KEPT_PERCENT_MAX;
+}
+
+/* Sampling now spares the disk a read of each pack that does not shrink. */
+bool plain_pack_is_promising(const struct block *blocks, unsigned n)
+{
+    uint8_t room[BLOCK_LEN_MAX];
+    uint64_t plain_len = 0, len = 0;
+    unsigned stride = n / N_SAMPLES + 1;
+
+    for (unsigned i = 0; i < n; i++)
+        if (block_is_compressed(&blocks[i]))
+            return false;
+    for (unsigned i = stride / 2; i < n; i += stride) {
+        struct span compressed = block_compress(&(struct compressor){0}, &blocks[i], room);
+
+        plain_len += blocks[i].bytes.len;
+        len += compressed.len > 0 ? compressed.len : blocks[i].bytes.len;
+    }
+    return shrinks_enough(plain_len, len);
+}
 
 void plain_packs_note_put(struct plain_packs *p)
 {
@@ -58,25 +82,6 @@ static int add_block(struct disk *s, uint64_t pack, struct block_ref ref, struct
     return r->bytes.err < 0 ? r->bytes.err : r->blocks.err;
 }
 
-/* Replaces the contents of *r by every so manyth block. */
-static int gather(struct disk *s, uint64_t pack, struct span refs, unsigned stride,
-                  struct repacking *r)
-{
-    int err = 0;
-
-    buf_clear(&r->blocks);
-    buf_clear(&r->bytes);
-    r->plain_len = 0;
-    for (unsigned i = stride / 2; err == 0 && i < block_n_refs(refs); i += stride)
-        err = add_block(s, pack, block_ref_at(refs, i), r);
-    return err;
-}
-
-static bool shrinks_enough(const struct repacking *r)
-{
-    return r->bytes.len * 100 <= r->plain_len * KEPT_PERCENT_MAX;
-}
-
 static int repack(struct disk *s, struct repacking *r)
 {
     struct block *blocks = (struct block *)(void *)r->blocks.data;
@@ -97,11 +102,9 @@ static int compress_pack(struct disk *s, uint64_t pack)
     struct repacking r = {0};
     int ret = row_get(s->rocks, row_of_pack(pack), &refs);
 
-    if (ret == 0)
-        ret = gather(s, pack, refs.bytes, block_n_refs(refs.bytes) / N_SAMPLES + 1, &r);
-    if (ret == 0 && shrinks_enough(&r))
-        ret = gather(s, pack, refs.bytes, 1, &r);
-    if (ret == 0 && r.bytes.len < r.plain_len && shrinks_enough(&r)) {
+    for (unsigned i = 0; ret == 0 && i < block_n_refs(refs.bytes); i++)
+        ret = add_block(s, pack, block_ref_at(refs.bytes, i), &r);
+    if (ret == 0 && shrinks_enough(r.plain_len, r.bytes.len)) {
         ret = repack(s, &r);
         ret = ret < 0 ? ret : 1;
     }

@@ -12,7 +12,7 @@
 
 /* {0} has not looked at the rows of the kind ROW_PLAIN_PACK yet. A pass goes over them once. */
 struct plain_packs {
-    _Atomic uint64_t put_us; /* when the last pack was written */
+    _Atomic uint64_t put_us; /* when the last such pack was written */
     _Atomic uint64_t n_puts;
     /* The rest is for the thread that compresses. */
     enum { PASS_DUE, PASS_RUNNING, PASS_DONE } state;
@@ -22,6 +22,8 @@ struct plain_packs {
     struct row_key after;
 };
 
+/* True if these blocks are all plain, and a sample of them shrinks enough. Any thread. */
+bool plain_pack_is_promising(const struct block *blocks, unsigned n);
 void plain_packs_note_put(struct plain_packs *p); /* any thread */
 /* This is store_ops.blocks_compress. */
 int plain_packs_compress(struct store *base, bool is_urgent);
