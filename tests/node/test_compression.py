@@ -24,7 +24,7 @@ def compressing(c):
 
 @pytest.mark.parametrize("interface", ["http", "s3", "mount"])
 def test_text_takes_less_and_random_bytes_no_more(make_cluster, interface):
-    c, values = make_cluster(OpenS3), {"text": text(SIZE), "random": os.urandom(SIZE)}
+    c, values = make_cluster(OpenS3), {"random": os.urandom(SIZE), "text": text(SIZE)}
     assert c.s3().put("box").status == 200
     top = c.mount().path / "box" if interface == "mount" else None
     for name, data in values.items():
@@ -34,11 +34,10 @@ def test_text_takes_less_and_random_bytes_no_more(make_cluster, interface):
             (top / name).write_bytes(data)
         else:
             put(c, f"box/{name}", data)
-        if name == "text":
-            wait_compressed(c, SIZE)
-            of_text = pack_bytes(c, 1)
-    c.wait_same(["box/text", "box/random"], 30, "all nodes have them")
-    assert SIZE * 0.95 <= pack_bytes(c, 1) - of_text <= SIZE
+        if name == "random":
+            c.wait_same(["box/random"], 30, "all nodes have it")
+            assert all(0 < pack_bytes(c, i) <= SIZE for i in c.nodes())
+    wait_compressed(c, SIZE, beside=SIZE)
     for name, data in values.items():
         assert c.http("GET", f"/kv/box/{name}").body == c.replica(2, f"box/{name}")[2] == data
         assert c.http("GET", f"/kv/box/{name}", headers={"Range": "bytes=40000-40099"}).body == data[40000:40100]

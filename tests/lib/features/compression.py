@@ -31,7 +31,8 @@ def saved(c, i):
     return c.metric(i, "kvfs_store_saved_bytes")
 
 
-def wait_compressed(c, size, nodes=None):
-    """Waits until each node keeps so many bytes of text in 0.3 times that."""
+def wait_compressed(c, size, nodes=None, beside=0):
+    """Waits until each node keeps so many bytes of text in 0.3 times that, beside so many other bytes."""
     for i in nodes or c.nodes():
-        wait_until(lambda: saved(c, i) >= 0.7 * size and pack_bytes(c, i) <= 0.3 * size, 60, f"node-{i} compresses")
+        wait_until(lambda: saved(c, i) >= 0.7 * size and pack_bytes(c, i) <= beside + 0.3 * size, 60,
+                   f"node-{i} compresses")
