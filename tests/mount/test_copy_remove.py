@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 
+from clusters.disks import SmallDiskCluster
 from clusters.tokens import TokenCluster
 from features.backups import files_of, tar_of
 from features.offsite import keys_of, stored
@@ -224,7 +225,27 @@ def test_an_interrupted_removal_can_be_repeated(cluster, mount):
     assert keys_of(cluster, "d") == []
 
 
+@pytest.mark.root
+def test_remove_works_on_full_disks(make_cluster):
+    cluster = make_cluster(SmallDiskCluster, size=96, n=3)
+    writer = cluster.mount()
+    (writer.path / "d/sub").mkdir(parents=True)
+    writer.stop()
+    statuses = (cluster.http("PUT", f"/kv/d/sub/{n}", os.urandom(1 << 20)).status for n in range(200))
+    assert next(status for status in statuses if status != 201) == 507
+    kvctl(cluster, "remove", "d", "--yes")
+    assert keys_of(cluster, "d") == []
+
+
 # --- both ---
+
+def test_a_minority_may_be_down(cluster):
+    load(cluster, "src", {"a": b"a", "sub/b": b"b" * 100_000})
+    cluster.kill9(3)
+    kvctl(cluster, "copy", "src", "dst")
+    kvctl(cluster, "remove", "src", "--yes")
+    assert stored(cluster) == {"dst/a": b"a", "dst/sub/b": b"b" * 100_000}
+
 
 @pytest.mark.parametrize("option, kind", [("exclusive", "an exclusive"), ("writebehind", "a write-behind")])
 def test_a_held_tree_is_not_changed(cluster, make_mount, option, kind):
