@@ -13,13 +13,13 @@ CLIENT = ["client/" + layer for layer in ["round", "blocks", "register", "rename
 LAYERS = {
     "common": ["base", "text", "host", "tls", "cli", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
                "proto/encodings", "ring", "io", "transport",
-               *CLIENT, "client", "lock", "keycache", "cluster", "status"],
+               *CLIENT, "client", "lock", "keycache", "cluster", "activity", "status"],
     "node": ["store", "store/wal", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica",
-             "salvage", "repair", "upkeep", "status", "http", "page", "routes",
+             "activity", "salvage", "repair", "upkeep", "status", "http", "page", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
-    "ctl": ["archive", "base", "status", "watch", "backup", "snapshot", "usage", "tree", "ring", "security", "deploy",
-            "failover", "offsite", "offsite/job", "offsite/restore", ""],
+    "ctl": ["archive", "base", "status", "watch", "backup", "usage", "activity", "snapshot", "tree", "ring",
+            "security", "deploy", "failover", "offsite", "offsite/job", "offsite/restore", ""],
     "csi": ["base", "grpc", "host", "kube", "plugin", "provisioner", "volumes"],
 }
 

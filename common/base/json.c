@@ -192,6 +192,12 @@ void json_none(struct json *j)
     buf_add_str(j->out, "null");
 }
 
+void json_embed(struct json *j, struct span document)
+{
+    separate(j);
+    buf_add_span(j->out, document);
+}
+
 void field_begin(struct json *j, const char *name, char bracket)
 {
     json_key(j, name);
@@ -208,6 +214,24 @@ void field_number(struct json *j, const char *name, uint64_t n)
 {
     json_key(j, name);
     json_u64(j, n);
+}
+
+void field_text_if(struct json *j, const char *name, bool is_known, const char *text)
+{
+    json_key(j, name);
+    if (is_known)
+        json_text(j, text);
+    else
+        json_none(j);
+}
+
+void field_number_if(struct json *j, const char *name, bool is_known, uint64_t n)
+{
+    json_key(j, name);
+    if (is_known)
+        json_u64(j, n);
+    else
+        json_none(j);
 }
 
 void field_double(struct json *j, const char *name, double v)

@@ -29,12 +29,16 @@ void json_u64(struct json *j, uint64_t v);
 void json_double(struct json *j, double v); /* null for infinities and NaN */
 void json_bool(struct json *j, bool v);
 void json_none(struct json *j); /* null; the name json_null is jansson's */
+void json_embed(struct json *j, struct span document); /* which must be valid JSON */
 /* Each adds a member to an open object. */
 void field_begin(struct json *j, const char *name, char bracket);
 void field_text(struct json *j, const char *name, const char *text);
 void field_number(struct json *j, const char *name, uint64_t n);
 void field_double(struct json *j, const char *name, double v);
 void field_flag(struct json *j, const char *name, bool flag);
+/* These two write null for what is not known. */
+void field_text_if(struct json *j, const char *name, bool is_known, const char *text);
+void field_number_if(struct json *j, const char *name, bool is_known, uint64_t n);
 /* Writes "name":"key" if the key is UTF-8, else "name_base64":"...". */
 void json_field_key(struct json *j, const char *name, struct span key);
 bool json_is_utf8(struct span s);

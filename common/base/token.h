@@ -5,7 +5,8 @@
 #include "common/base/buf.h"
 #include "common/base/err.h"
 
-#define TOKEN_TEXT_SIZE 70      /* of a generated token: "kvfs_", 64 hex digits, NUL */
+#define TOKEN_TEXT_SIZE 70 /* of a generated token: "kvfs_", 64 hex digits, NUL */
+#define TOKEN_NAME_MAX 64U
 #define TOKEN_HASH_LEN 32       /* SHA-256; tokens are random, so it needs no salt */
 #define TOKEN_HASH_TEXT_SIZE 65 /* hex digits and NUL */
 #define ACCESS_KEY_SIZE 21      /* of an S3 access key: "KV", 18 hex digits, NUL */

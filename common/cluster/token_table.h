@@ -17,7 +17,8 @@
 #define TOKEN_TABLE_FRESH_MS 1000U
 /* With this query, an unknown token gets 401 only once the newest table is in the node's store. */
 #define TOKEN_CONFIRM_QUERY "confirm"
-#define TOKEN_NAME_MAX 64U
+#define TOKEN_CONFIRM_BEARER "Bearer unknown" /* what kvctl sends with it */
+#define FIRST_ADMIN_NAME "admin"              /* of the token whose hash is in cluster.json */
 
 struct token_row {
     uint8_t hash[TOKEN_HASH_LEN];

@@ -112,8 +112,11 @@ static int revise_by_draft(struct keycache *kc, struct operand *o, const struct 
     struct record rec = d->rec;
     int err;
 
-    if (rec.flags & RECORD_TOMBSTONE)
-        return revise_to_tombstone(kc, o);
+    if (rec.flags & RECORD_TOMBSTONE) {
+        rec = (struct record){.flags = RECORD_TOMBSTONE};
+        tombstone_set_process(&rec, d->by);
+        return revise_to(kc, o, rec);
+    }
     if (d->replaces || rec.generation == 0)
         rec.generation = generation_after(rec.generation, keycache_random(kc));
     if (d->same_value)

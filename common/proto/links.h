@@ -11,7 +11,7 @@
 #ifndef KVFS_COMMON_PROTO_LINKS_H
 #define KVFS_COMMON_PROTO_LINKS_H
 
-#include "common/proto/record.h"
+#include "common/proto/authorship.h"
 
 /* One name of a linked file. `home` is where the home was when the alias was made; borrowed. */
 struct alias {
@@ -24,6 +24,7 @@ struct alias {
 struct dangling {
     struct alias alias;
     int64_t deleted_ns;
+    struct authorship by;
 };
 
 /* A change of a home's link ids. An id of 0 stands for none, and a ctime of 0 for no change. */

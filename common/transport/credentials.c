@@ -269,7 +269,11 @@ int credentials_open(const struct credentials_opts *opts, struct credentials **o
     c->opts = *opts;
     c->empty.ca_fd = -1;
     c->current = &c->empty;
-    ret = load_files(c, err);
+    c->empty.set.signature = opts->signature;
+    if (opts->label != NULL && (c->empty.set.label = strdup(opts->label)) == NULL)
+        ret = err_set(err, -ENOMEM, "out of memory");
+    else
+        ret = load_files(c, err);
     if (ret == 0 && !opts->no_reload && (ret = bg_task_start(&c->task, &reloading, c)) < 0)
         err_set(err, ret, "cannot start a thread: %s", strerror(-ret));
     if (ret < 0)
@@ -294,6 +298,7 @@ void credentials_close(struct credentials *c)
             close(v->ca_fd);
         free(v);
     }
+    free(c->empty.set.label);
     certificates_fini(&c->cas);
     buf_fini(&c->ca_pem);
     config_free(c->reloaded);

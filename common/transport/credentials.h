@@ -21,13 +21,17 @@ struct credentials_opts {
     const char *cert_file, *key_file; /* NULL: this process is not a server */
     const char *host;                 /* as for identity_load() */
     bool no_reload;
+    const char *label; /* the header line Kvfs-Client, or NULL; copied */
+    int64_t signature; /* of that label */
 };
 
 /* Immutable. A reload publishes a new one, so its address identifies its contents. */
 struct credential_set {
     enum tls_mode mode;
-    char ca_path[32];          /* of a checked copy of ca_file; changes whenever that does */
-    char *authorization;       /* the header line; NULL without a token */
+    char ca_path[32];    /* of a checked copy of ca_file; changes whenever that does */
+    char *authorization; /* the header line; NULL without a token */
+    char *label;         /* as in the options, like the next */
+    int64_t signature;
     struct identity *identity; /* a server has one unless the mode is TLS_OFF */
     time_t expires;            /* of the identity; 0 if none is in use */
 };

@@ -194,7 +194,7 @@ CURLcode curl_loop_target(CURL *easy, struct transfer *t, const struct origin *o
     const struct credential_set *now = credentials_get(t->curl->credentials);
     /* Those without a value suppress what curl would add by itself. */
     const char *const lines[] = {"Expect:", "Accept:", "Content-Type:", now->authorization,
-                                 t->own_header};
+                                 now->label, t->own_header};
     CURLcode code;
 
     if (now == t->credentials)

@@ -111,6 +111,8 @@ static int encode_request(struct channel *ch, struct payload *payload)
     buf_addf(&ch->out, "POST /replica HTTP/1.1\r\nHost: %s\r\n", ch->pool->origin->name);
     if (authorization != NULL)
         buf_addf(&ch->out, "%s\r\n", authorization);
+    if (ch->rested_us == 0 && ch->transfer.credentials->label != NULL) /* the node remembers it */
+        buf_addf(&ch->out, "%s\r\n", ch->transfer.credentials->label);
     buf_addf(&ch->out, "Content-Length: %" PRIu64 "\r\n\r\n", len);
     ch->request_len = ch->out.len + (size_t)len;
     /* A short request is joined for TLS, which would send each part in a record of its own. */

@@ -96,6 +96,7 @@ int http_request(const char *addr, const struct credentials *credentials,
     if (headers == NULL || easy == NULL ||
         curl_loop_resolve(easy, &transfer, &origin, clock_now_us()) != CURLE_OK ||
         (authorization != NULL && curl_slist_append(headers, authorization) == NULL) ||
+        (set->label != NULL && curl_slist_append(headers, set->label) == NULL) ||
         curl_set_url(easy, set, addr, request->target) != CURLE_OK ||
         prepare(easy, request, headers, body) != CURLE_OK)
         status = err_set(err, -ENOMEM, "out of memory");

@@ -13,7 +13,7 @@
 #include "common/base/limits.h"
 #include "common/cluster/token_table.h"
 
-#define UNKNOWN_TOKEN "Authorization: Bearer unknown"
+#define UNKNOWN_TOKEN "Authorization: " TOKEN_CONFIRM_BEARER
 #define RETRY_US 100000U
 
 struct question {

@@ -207,6 +207,10 @@ static int change_edit(void *ctx, const struct record *cur, struct value cur_val
     if (evaluate(t, cur) != MUTATION_PENDING)
         return may_merge(t, cur) ? draft_merge(t, cur, next) : -EALREADY;
     next->rec = t->rd->after;
+    if (redo_deletes(t->rd)) {
+        next->by = tombstone_process(&t->rd->after);
+        next->by.is_other = t->rd->report == NULL; /* it is replayed */
+    }
     next->patch = &t->rd->patch;
     /* The forward lets other mounts' writers follow a file that moves to another key. */
     if (arrival != NULL && !record_is_alias(&t->rd->after))

@@ -72,9 +72,13 @@ static struct record bare(const struct record *r)
 {
     const struct ballot version = {.counter = 1, .proposer = 1};
 
-    if (r->flags & RECORD_TOMBSTONE)
-        return (struct record){
+    if (r->flags & RECORD_TOMBSTONE) {
+        struct record dead = {
             .version = version, .flags = RECORD_TOMBSTONE, .mtime_ns = r->mtime_ns};
+
+        tombstone_set_process(&dead, tombstone_process(r));
+        return dead;
+    }
     return (struct record){.version = version,
                            .mode = r->mode,
                            .uid = r->uid,

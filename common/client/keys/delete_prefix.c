@@ -71,6 +71,8 @@ static bool ended(struct client *c, void *ctx, struct span key, const struct wri
 {
     struct deleting *del = ctx;
 
+    if (del->d->on_written != NULL)
+        del->d->on_written(del->d, key, res);
     del->d->n_deleted += res->err == 0;
     if (res->err < 0 && res->err != -ENOENT && del->err == 0)
         del->err = err_set(&del->why, res->err, "%.100s: %s", log_quote(key.data, key.len),

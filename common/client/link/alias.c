@@ -37,6 +37,7 @@ static int remove_edit(void *ctx, const struct record *cur, struct value cur_val
     if (!record_is_alias_of(cur, &d->alias))
         return LINKS_CHANGED;
     next->rec = tombstone_of(d, cur, next->notes);
+    next->by = d->by;
     return next->notes->err;
 }
 

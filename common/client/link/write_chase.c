@@ -13,6 +13,7 @@
 #include "common/base/transition.h"
 #include "common/client/link/link_impl.h"
 #include "common/client/register/write.h"
+#include "common/client/rename/outcomes.h"
 #include "common/proto/attrs/ctime.h"
 #include "common/proto/scope.h"
 
@@ -95,6 +96,7 @@ static int draft_unlink(struct chase *ch, const struct record *cur, struct draft
     ch->detour = CHASE_REMOVE;
     ch->n_links_left = record_n_links(cur) - 1;
     ch->link.deleted_ns = link_now_ns(ch->job.op.c);
+    ch->link.by = next->by;
     value_fini(&next->value);
     buf_clear(next->notes);
     buf_clear(&ch->ids);
@@ -260,6 +262,7 @@ static void remove_alias(struct chase *ch)
     record_copy_fini(&ch->res.rec);
     pinned_unref(ch->res.pinned);
     ch->res.pinned = NULL;
+    outcomes_add_unlink(c->opts.outcomes, ch->link.alias.id, ch->link.by);
     if (dangling_remove_soon(c, name_of(ch), &ch->link)) {
         ch->res.rec_is = WRITE_SUPERSEDED;
         job_finish(&ch->job, 0);

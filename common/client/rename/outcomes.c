@@ -11,6 +11,7 @@
 
 #define N_SLOTS 4096u
 #define N_WAYS 16u
+#define N_UNLINKS 1024u
 
 struct slot {
     struct ballot id;
@@ -23,6 +24,10 @@ struct outcomes {
     pthread_mutex_t lock;
     uint64_t n_added;
     struct slot slots[N_SLOTS];
+    struct unlink {
+        uint64_t link_id; /* random */
+        struct authorship by;
+    } unlinks[N_UNLINKS];
 };
 
 struct outcomes *outcomes_new(void)
@@ -106,4 +111,21 @@ struct rename_facts outcomes_add(struct outcomes *o, struct rename_ref ref,
     facts = s->facts;
     pthread_mutex_unlock(&o->lock);
     return facts;
+}
+
+void outcomes_add_unlink(struct outcomes *o, uint64_t link_id, struct authorship by)
+{
+    pthread_mutex_lock(&o->lock);
+    o->unlinks[link_id % N_UNLINKS] = (struct unlink){link_id, by};
+    pthread_mutex_unlock(&o->lock);
+}
+
+struct authorship outcomes_get_unlink(struct outcomes *o, uint64_t link_id)
+{
+    struct unlink found;
+
+    pthread_mutex_lock(&o->lock);
+    found = o->unlinks[link_id % N_UNLINKS];
+    pthread_mutex_unlock(&o->lock);
+    return found.link_id == link_id ? found.by : (struct authorship){.is_other = true};
 }

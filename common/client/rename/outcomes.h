@@ -1,7 +1,7 @@
 /*
- * outcomes.h - what this process has learned about recent renames. Shared by its clients, so that
- * the operation after a rename need not ask the cluster about it. Any entry may be evicted at any
- * time. Any thread.
+ * outcomes.h - what this process has learned about recent renames and unlinks. Shared by its
+ * clients, so that the operation after one need not ask the cluster about it. Any entry may be
+ * evicted at any time. Any thread.
  */
 #ifndef KVFS_COMMON_CLIENT_RENAME_OUTCOMES_H
 #define KVFS_COMMON_CLIENT_RENAME_OUTCOMES_H
@@ -22,5 +22,10 @@ struct rename_facts outcomes_get(struct outcomes *o, struct rename_ref ref);
 /* Fills in the facts that were not known yet, and returns all. */
 struct rename_facts outcomes_add(struct outcomes *o, struct rename_ref ref,
                                  struct rename_facts facts);
+
+/* Notes who has deleted the name with this link id, for whichever client removes its alias. */
+void outcomes_add_unlink(struct outcomes *o, uint64_t link_id, struct authorship by);
+/* Returns that, or else `is_other`. */
+struct authorship outcomes_get_unlink(struct outcomes *o, uint64_t link_id);
 
 #endif
