@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/activity/actor.h"
 #include "common/base/limits.h"
 #include "common/base/log.h"
 
@@ -25,9 +26,11 @@ static char *tls_path(const struct config *cfg, const char *option, const char *
 static int open_credentials(struct endpoint *e, const struct options *o, const struct config *cfg,
                             struct err *err)
 {
-    struct credentials_opts opts = {.cfg = cfg};
+    char label[LABEL_LINE_SIZE];
+    struct credentials_opts opts = {.cfg = cfg, .label = label};
     uint16_t port;
 
+    opts.signature = label_write(CLIENT_NODE, NULL, label);
     if ((o->tls_cert != NULL || o->tls_key != NULL) && cfg->tls.mode == TLS_OFF)
         log_event(EVENT_TLS_OFF, "reason=\"the configuration has no tls section\" "
                                  "effect=\"--tls-cert and --tls-key are not used\"");

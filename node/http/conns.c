@@ -35,6 +35,7 @@ struct conn {
     struct tls *tls;
     bool has_peer_uid;
     uid_t peer_uid;
+    struct peer peer;
     struct buf last; /* lock; see conn_take_last() */
     _Atomic enum conn_state state; /* EVICTED is final, and set under lock */
     _Atomic bool linger, keep;
@@ -410,6 +411,11 @@ struct conn *conn_add(struct conns *cs, int fd, struct tls *tls, uint64_t deadli
     pthread_mutex_unlock(&cs->lock);
     (void)become(c, WAITS, deadline_us);
     return c;
+}
+
+struct peer *conn_peer(struct conn *c)
+{
+    return &c->peer;
 }
 
 void conn_remove(struct conn *c)

@@ -16,6 +16,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "common/activity/actor.h"
 #include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "node/http/response.h"
@@ -92,6 +93,7 @@ const char *conn_cut_text(enum conn_cut why); /* static */
  */
 void conn_keep(struct conn *c);
 int conn_fd(const struct conn *c);
+struct peer *conn_peer(struct conn *c); /* zeroed at first; for c's owner to fill in */
 /* As socket_owners_find(), which it calls until that has succeeded once. Only for c's owner. */
 int conn_peer_uid(struct conn *c, struct socket_owners *owners, uid_t *out);
 struct tls *conn_tls(const struct conn *c);

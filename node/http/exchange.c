@@ -128,6 +128,26 @@ static size_t header_cost(const struct exchange *x)
            (cookies == NULL ? 0 : strlen(cookies));
 }
 
+static void identify_peer(struct exchange *x)
+{
+    struct peer *peer = conn_peer(x->conn);
+    const char *label = exchange_header(x, LABEL_HEADER);
+
+    if (peer->addr[0] != '\0' && label == NULL)
+        return;
+    if (peer->addr[0] == '\0') {
+        const union MHD_ConnectionInfo *info =
+            MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
+
+        if (info == NULL || getnameinfo(info->client_addr, sizeof(struct sockaddr_in6), peer->addr,
+                                        sizeof(peer->addr), NULL, 0, NI_NUMERICHOST) != 0)
+            (void)snprintf(peer->addr, sizeof(peer->addr), "unknown");
+    }
+    if (label != NULL)
+        label_parse(span_str(label), &peer->label);
+    peer_finish(peer);
+}
+
 static bool lacks_tls(const struct exchange *x)
 {
     return conn_tls(x->conn) == NULL && server_tls_mode(x->server) == TLS_REQUIRE;
@@ -160,6 +180,8 @@ static int64_t source_ask(struct source *src, uint64_t pos, char *out, size_t ca
         return -ESHUTDOWN;
     atomic_store(&x->stream, STREAM_BUSY); /* before read, so that no later wake is lost */
     n = src->read(src->arg, pos, out, cap);
+    if (n > 0 && s->opts.handler.sent != NULL)
+        s->opts.handler.sent(s->opts.ctx, x, pos + (uint64_t)n);
     if (n == 0) {
         MHD_suspend_connection(x->connection);
         if (atomic_compare_exchange_strong(&x->stream, &busy, STREAM_ASLEEP))
@@ -498,6 +520,7 @@ static enum MHD_Result dispatch(struct exchange *x)
     struct server *s = x->server;
 
     x->begins_again = false;
+    identify_peer(x);
     s->opts.handler.begin(s->opts.ctx, x);
     if (x->begins_again) {
         pause_body(x);
@@ -876,16 +899,9 @@ bool exchange_is_tls(const struct exchange *x)
     return conn_tls(x->conn) != NULL;
 }
 
-struct peer_host exchange_peer_host(const struct exchange *x)
+const struct peer *exchange_peer(const struct exchange *x)
 {
-    const union MHD_ConnectionInfo *info =
-        MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
-    struct peer_host host;
-
-    if (info == NULL || getnameinfo(info->client_addr, sizeof(struct sockaddr_in6), host.text,
-                                    sizeof(host.text), NULL, 0, NI_NUMERICHOST) != 0)
-        return (struct peer_host){"unknown"};
-    return host;
+    return conn_peer(x->conn);
 }
 
 int exchange_peer_uid(const struct exchange *x, struct socket_owners *owners, uid_t *out)

@@ -18,6 +18,7 @@
 
 #include <stdbool.h>
 
+#include "common/activity/actor.h"
 #include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
@@ -50,6 +51,8 @@ struct server_handler {
      * go to a standby thread: see exchange_may_block(). Any thread; must not block. May be NULL.
      */
     bool (*is_stalled)(void *ctx);
+    /* An answer that is read while it is sent has got as far as n_sent bytes. May be NULL. */
+    void (*sent)(void *ctx, struct exchange *x, uint64_t n_sent);
 };
 
 struct server_opts {
@@ -106,10 +109,11 @@ void exchange_header_list(const struct exchange *x, const char *name, struct buf
 uint64_t exchange_body_length(const struct exchange *x);
 bool exchange_has_length(const struct exchange *x); /* Content-Length or chunked was given */
 bool exchange_is_tls(const struct exchange *x);
-struct peer_host {
-    char text[64]; /* a numeric address, or "unknown" */
-};
-struct peer_host exchange_peer_host(const struct exchange *x);
+/*
+ * Returns the client's address, or "unknown", and the last label that came on this connection.
+ * Any thread.
+ */
+const struct peer *exchange_peer(const struct exchange *x);
 /* As socket_owners_find(), but asks the kernel only once for each connection. */
 int exchange_peer_uid(const struct exchange *x, struct socket_owners *owners, uid_t *out);
 bool exchange_may_block(const struct exchange *x); /* false: the handler must not use the disk */

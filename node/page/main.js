@@ -3,6 +3,7 @@
 // Health comes from the /status of the origin, the process that served the page, which never waits
 // for peers. Each node's figures are fetched separately, so a frozen node cannot stall the page.
 // So is the list of problems, for which the origin asks all nodes.
+import { pollActivity } from "./activity.js";
 import { explain, get, hasStatus } from "./api.js";
 import { findBackups, renderBackups } from "./backups.js";
 import { byId, html, ignoreStrayClicks, update } from "./dom.js";
@@ -155,7 +156,9 @@ async function poll(last) {
   try {
     const cluster = await fetchCluster(last);
     if (!last) {
-      startViews(new KeyBrowser(nodeIds, await get("token")));
+      const token = await get("token");
+      startViews(new KeyBrowser(nodeIds, token));
+      if (token.role === "admin") pollActivity();
       pollProblems();
     }
     await refreshHistories(cluster.status);

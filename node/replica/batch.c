@@ -58,7 +58,7 @@ static void add_accept(struct batch *b, struct replica_request *rq)
 
 /* Returns the complete request, which may have failed, or NULL if it does not belong in a batch. */
 static struct replica_request *receive(struct replica *r, const struct scope *scope,
-                                       struct span message)
+                                       const struct actor *actor, struct span message)
 {
     struct replica_request *rq;
     struct span value;
@@ -67,6 +67,7 @@ static struct replica_request *receive(struct replica *r, const struct scope *sc
         return NULL;
     rq->in_batch = true;
     replica_restrict(rq, scope);
+    replica_attribute(rq, actor);
     value = replica_feed_head(rq, message);
     if (rq->decoded && batch_class_of(&rq->m, message.len) == BATCH_NEVER) {
         replica_abort(rq);
@@ -76,8 +77,8 @@ static struct replica_request *receive(struct replica *r, const struct scope *sc
     return rq;
 }
 
-int replica_serve_batch(struct replica *r, const struct scope *scope, struct span frame,
-                        struct buf *out)
+int replica_serve_batch(struct replica *r, const struct scope *scope, const struct actor *actor,
+                        struct span frame, struct buf *out)
 {
     struct clock *clock = r->opts.clock;
     uint64_t until_us = clock->mono_us(clock) + SERIAL_US_MAX;
@@ -89,7 +90,7 @@ int replica_serve_batch(struct replica *r, const struct scope *scope, struct spa
         return n;
     batch_frame_begin(out);
     for (int i = 0; i < n && out->len < BATCH_RESPONSE_LEN; i++) {
-        struct replica_request *rq = receive(r, scope, items[i]);
+        struct replica_request *rq = receive(r, scope, actor, items[i]);
 
         if (rq != NULL && rq->err == 0 && rq->m.kind == MSG_ACCEPT &&
             request_finish_value(rq) == 0) {

@@ -14,7 +14,7 @@
  * Returns the highest HTTP status of the responses; -EBADMSG if the frame is malformed, and nothing
  * was done; or -ENOMEM.
  */
-int replica_serve_batch(struct replica *r, const struct scope *scope, struct span frame,
-                        struct buf *out);
+int replica_serve_batch(struct replica *r, const struct scope *scope, const struct actor *actor,
+                        struct span frame, struct buf *out);
 
 #endif

@@ -15,7 +15,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "common/base/log.h"
 #include "common/io/relay.h"
@@ -26,7 +25,6 @@
 
 /* A value in memory of up to this size is copied behind its head, so that both go out together. */
 #define COPY_MAX (128u << 10)
-#define TOO_OLD_LOG_US 60000000U
 
 /* --- POST /replica ---------------------------------------------------------------------------- */
 
@@ -132,14 +130,10 @@ static void send_body(struct task *t, struct response *r, struct reply *reply)
 /* An old program cannot decode the refusal, and repeats its probe every second. */
 static void log_too_old(struct task *t, const char *reason)
 {
-    struct service *s = t->service;
-    struct peer_host host = exchange_peer_host(t->x);
-    size_t n_slots = sizeof(s->too_old_due_us) / sizeof(s->too_old_due_us[0]);
-    _Atomic uint64_t *slot = &s->too_old_due_us[hash_xxh3(span_str(host.text)) % n_slots];
-    uint64_t now_us = s->clock->mono_us(s->clock), due_us = atomic_load(slot);
+    const char *addr = exchange_peer(t->x)->addr;
 
-    if (now_us >= due_us && atomic_compare_exchange_strong(slot, &due_us, now_us + TOO_OLD_LOG_US))
-        log_event(EVENT_PEER_TOO_OLD, "addr=%s reason=%s", host.text, log_text(reason));
+    if (log_throttle_admits(&t->service->too_old, addr))
+        log_event(EVENT_PEER_TOO_OLD, "addr=%s reason=%s", addr, log_text(reason));
 }
 
 /* Takes *reply. */
@@ -242,8 +236,8 @@ static void batch_end(struct raw *w)
     int status = w->batch.err;
 
     if (status == 0)
-        status = replica_serve_batch(t->service->replica, &t->grant.scope, buf_span(&w->batch),
-                                     &reply.head);
+        status = replica_serve_batch(t->service->replica, &t->grant.scope, &t->grant.actor,
+                                     buf_span(&w->batch), &reply.head);
     if (status == -EBADMSG) {
         reply_problem(t->x, 400, "a batch must hold 1 to %u complete messages", BATCH_ITEMS_MAX);
     } else if (status < 0) {
@@ -433,10 +427,12 @@ struct task *replica_begin_raw(struct service *s, struct exchange *x, struct spa
         return NULL;
     exchange_keep_connection(x);
     err = replica_begin(s->replica, len, &w->rq);
-    if (err != 0)
+    if (err != 0) {
         reply_problem(x, status_from_errno(err), "%s", strerror(-err));
-    else
-        replica_restrict(w->rq, &w->task.grant.scope);
+        return &w->task;
+    }
+    replica_restrict(w->rq, &w->task.grant.scope);
+    replica_attribute(w->rq, &w->task.grant.actor);
     return &w->task;
 }
 

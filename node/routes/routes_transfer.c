@@ -127,6 +127,9 @@ static void on_done(void *arg, struct write_result *res)
     struct kv_transfer *t = arg;
 
     stamp_directories(t, res);
+    if (t->query.kind == KV_MOVE)
+        activity_note_move(&t->task.service->activity, &t->task.grant.actor,
+                           buf_span(&t->query.source), buf_span(&t->key), res);
     if (res->err == TARGET_DIFFERS || res->err == SOURCE_DIFFERS)
         reply_refused(t, res->err == SOURCE_DIFFERS);
     else if (res->err == -ENOENT)

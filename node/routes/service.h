@@ -12,6 +12,8 @@
 #include "common/client/names/inherit.h"
 #include "common/cluster/cluster.h"
 #include "common/io/workers.h"
+#include "node/activity/activity.h"
+#include "node/activity/metrics.h"
 #include "node/http/budget.h"
 #include "node/http/gate.h"
 #include "node/http/media_types.h"
@@ -19,7 +21,6 @@
 #include "node/replica/replica.h"
 #include "node/routes/access.h"
 #include "node/routes/dir_stamps.h"
-#include "node/routes/metrics.h"
 #include "node/routes/watchers.h"
 #include "node/store/watch.h"
 #include "node/upkeep/upkeep.h"
@@ -56,7 +57,8 @@ struct service {
     struct budget *memory; /* for request bodies and large answers */
     struct inheritance inheritance; /* new_bytes.h */
     struct dir_stamps *dir_stamps;
-    _Atomic uint64_t too_old_due_us[64]; /* when to log a refused host again, by its hash */
+    struct activity activity;
+    struct log_throttle too_old;
     unsigned clients_max;
     _Atomic unsigned n_clients; /* client requests under way */
 };
@@ -89,11 +91,20 @@ bool request_is_read(const struct exchange *x); /* GET or HEAD */
 /* True for a write that a browser sends on behalf of a page from another origin. */
 bool is_cross_origin_write(const struct exchange *x);
 
+/*
+ * Counts a request to the HTTP API or S3 as traffic, with the bytes that it has moved so far.
+ * *counted, which starts as {0}, has what earlier calls have counted of it.
+ */
+void service_count(struct service *s, const struct exchange *x, const struct actor *actor,
+                   struct span key, uint64_t n_sent, struct traffic_counts *counted);
+
 struct task {
     const struct task_ops *ops;
     struct service *service;
     struct exchange *x;
     struct grant grant; /* set once the route's begin function has returned */
+    bool is_door;       /* likewise: it asks for keys, and so counts as traffic */
+    struct traffic_counts counted;
 };
 
 struct task_ops {

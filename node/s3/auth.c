@@ -1,6 +1,8 @@
 /* auth.c - checks a signature against the token table. */
 #include "node/s3/auth.h"
 
+#include <string.h>
+
 #include "node/http/visit.h"
 #include "node/s3/ops/operations.h"
 
@@ -113,20 +115,24 @@ static enum s3_code admit_signed(struct s3_request *rq, const struct signature *
                                  struct err *why)
 {
     struct service *service = rq->service;
-    char secret[SECRET_KEY_SIZE] = "";
+    char secret[SECRET_KEY_SIZE] = "", name[TOKEN_NAME_MAX + 1];
+    enum s3_code code;
     uint8_t hash[TOKEN_HASH_LEN];
     enum admission admission;
 
     if (token_hash_access_key(s->access_key, hash) < 0)
         return s3_no_memory(why);
     admission =
-        access_admit(service, rq->x, keyring_find(service->keyring, hash, &rq->scope, secret),
+        access_admit(service, rq->x, keyring_find(service->keyring, hash, &rq->scope, name, secret),
                      rq->awaited_tokens);
     rq->awaited_tokens = true;
     *deferred = admission == ADMISSION_DEFERRED;
     if (admission == ADMISSION_GRANTED && secret[0] != '\0') {
         (void)grant_public(rq); /* credentials never allow less than their absence */
-        return verify(rq, s, secret, why);
+        code = verify(rq, s, secret, why);
+        if (code == S3_OK)
+            memcpy(rq->actor.token, name, strlen(name) + 1);
+        return code;
     }
     if (admission == ADMISSION_UNVERIFIABLE)
         return err_set(why, S3_SERVICE_UNAVAILABLE, "the token table cannot be read");
@@ -145,6 +151,8 @@ bool s3_authenticate(struct s3_request *rq)
     else if ((code = parse(rq, &s, &why)) == S3_OK)
         code = s.place == SIGNATURE_ABSENT ? admit_unsigned(rq, &why)
                                            : admit_signed(rq, &s, &deferred, &why);
+    if (!deferred && (code == S3_INVALID_ACCESS_KEY_ID || code == S3_SIGNATURE_DOES_NOT_MATCH))
+        activity_note_refusal(&rq->service->activity, rq->actor.peer->addr, "S3");
     if (code != S3_OK && !deferred)
         s3_fail(rq, code, "%s", why.msg);
     return code == S3_OK;

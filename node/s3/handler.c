@@ -64,6 +64,7 @@ static struct s3_request *request_new(struct s3 *s3, struct exchange *x)
         rq->s3 = s3;
         rq->service = s;
         rq->x = x;
+        rq->actor = (struct actor){.peer = exchange_peer(x), .kind = CLIENT_S3};
         rq->memory = (struct budget_claim){.budget = s->memory, .x = x};
         exchange_set_user(x, rq);
         code = parse(rq, &why);
@@ -227,11 +228,20 @@ static void on_begin(void *ctx, struct exchange *x)
         authenticate(rq);
 }
 
-static void on_part(void *ctx, struct exchange *x, struct span part)
+static void count(void *ctx, struct exchange *x, uint64_t n_sent)
 {
     struct s3_request *rq = exchange_user(x);
 
     (void)ctx;
+    if (rq != NULL && rq->scope.role != ROLE_NONE)
+        service_count(rq->service, x, &rq->actor, rq->name.key, n_sent, &rq->counted);
+}
+
+static void on_part(void *ctx, struct exchange *x, struct span part)
+{
+    struct s3_request *rq = exchange_user(x);
+
+    count(ctx, x, 0);
     (rq->post != NULL ? post_add : body_add)(rq, part);
 }
 
@@ -254,13 +264,14 @@ static void on_gone(void *ctx, struct exchange *x)
     metrics_finished(s->metrics, ROUTE_S3, exchange_method(x), exchange_status(x),
                      s->clock->mono_us(s->clock) - exchange_started_us(x), exchange_bytes_in(x),
                      exchange_bytes_out(x));
+    count(ctx, x, exchange_status(x) != 0 ? exchange_bytes_out(x) : 0);
     if (exchange_user(x) != NULL)
         request_free(exchange_user(x));
 }
 
 void s3_serve(struct s3 *s3, struct server_opts *opts)
 {
-    opts->handler = (struct server_handler){on_begin, on_part, on_end, on_gone, NULL};
+    opts->handler = (struct server_handler){on_begin, on_part, on_end, on_gone, NULL, count};
     opts->ctx = s3;
     opts->problem = s3_problem;
     opts->n_threads = server_front_threads(); /* the handlers never wait */

@@ -140,7 +140,7 @@ static int serve(unsigned i)
     int status;
 
     assert_true(i < n_requests());
-    status = replica_serve_batch(f.rig->r, NULL, f.net.calls[i]->head, &out);
+    status = replica_serve_batch(f.rig->r, NULL, NULL, f.net.calls[i]->head, &out);
     assert_true(status > 0);
     hand_answer_bytes(&f.net, i, buf_span(&out));
     buf_fini(&out);

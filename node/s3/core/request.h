@@ -96,6 +96,8 @@ struct s3_request {
     struct fields query;
     struct fields headers; /* once it is authenticated, also the query's x-amz-* */
     struct scope scope;
+    struct actor actor; /* has a token once the signature is verified */
+    struct traffic_counts counted;
     bool is_visitor; /* see visit.h */
     enum public_use public_use;
     bool has_cors_rule; /* a rule of the bucket has added its headers to the reply */

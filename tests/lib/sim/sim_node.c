@@ -567,8 +567,9 @@ static int feed(struct sim_node *n, struct span request, struct reply *out)
     size_t end = cut ? rng_below(rng, request.len) : request.len;
 
     if (batch_frame_detect(request))
-        return cut || replica_serve_batch(n->replica, NULL, request, &out->head) < 0 ? -ECONNRESET
-                                                                                     : 0;
+        return cut || replica_serve_batch(n->replica, NULL, NULL, request, &out->head) < 0
+                   ? -ECONNRESET
+                   : 0;
     if (replica_begin(n->replica, request.len, &rq) < 0)
         return -ECONNRESET;
     for (size_t pos = 0, part; pos < end; pos += part) {

@@ -43,7 +43,8 @@ static void serve(const struct request *rq, struct buf *out)
     struct reply reply = REPLY_NONE;
 
     if (batch_frame_detect(bytes)) {
-        testbed_check(replica_serve_batch(rq->node->replica, NULL, bytes, out), "a batch", NULL);
+        testbed_check(replica_serve_batch(rq->node->replica, NULL, NULL, bytes, out), "a batch",
+                      NULL);
         return;
     }
     testbed_check(replica_begin(rq->node->replica, bytes.len, &served), "a request", NULL);

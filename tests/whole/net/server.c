@@ -49,6 +49,7 @@ struct exchange {
         const char *name, *value;
     } headers[HEADERS_MAX];
     unsigned n_headers;
+    struct peer peer;
     void *user;
     uint64_t started_us, n_in, n_out;
     enum { FLOWING, PAUSED, DEFERRED } flow;
@@ -72,6 +73,15 @@ static void parse_headers(struct exchange *x)
         x->headers[x->n_headers].name = at;
         x->headers[x->n_headers++].value = colon + 2;
     }
+}
+
+static void identify_peer(struct exchange *x)
+{
+    const char *label = exchange_header(x, LABEL_HEADER);
+
+    if (label != NULL)
+        label_parse(span_str(label), &x->peer.label);
+    peer_finish(&x->peer);
 }
 
 static void await_wake(struct exchange *x)
@@ -124,6 +134,8 @@ static enum connection_end read_body(struct exchange *x)
         if (n == 0)
             await_wake(x);
         x->n_out += (uint64_t)n;
+        if (n > 0)
+            x->listener->server->opts.handler.sent(x->listener->server->opts.ctx, x, x->n_out);
         buf_add(&c->unsent, part, (size_t)n);
         if (n > 0 && c->is_stream) {
             buf_add(&c->parts, &(struct stream_part){vt_now(), (size_t)n},
@@ -174,6 +186,7 @@ static void serve(void *arg)
 
     x->started_us = s->opts.clock->mono_us(s->opts.clock);
     parse_headers(x);
+    identify_peer(x);
     call_handler(x, &s->opts);
     end_connection(x, send_response(x));
     s->opts.handler.gone(s->opts.ctx, x);
@@ -209,6 +222,7 @@ int server_accept(struct connection *c)
     x = malloc(sizeof(*x));
     assert(x != NULL);
     *x = (struct exchange){.listener = l, .connection = c};
+    (void)snprintf(x->peer.addr, sizeof(x->peer.addr), "%s", c->client->machine->name);
     c->n_refs++;
     list_insert(&l->exchanges, &x->link);
     if (l->state == LISTENER_SERVES)
@@ -387,10 +401,9 @@ bool exchange_is_tls(const struct exchange *x)
     return false;
 }
 
-struct peer_host exchange_peer_host(const struct exchange *x)
+const struct peer *exchange_peer(const struct exchange *x)
 {
-    (void)x;
-    return (struct peer_host){"unknown"};
+    return &x->peer;
 }
 
 /* Simulated clients are on other machines. */

@@ -9,7 +9,7 @@
 #include "common/transport/transport_http.h"
 #include "tests/whole/net/connection.h"
 
-#define HEADERS_LEN_MAX 256U
+#define HEADERS_LEN_MAX 512U
 
 struct client {
     struct transport base;
@@ -47,13 +47,16 @@ static struct client *client_of(struct transport *t)
     return container_of(t, struct client, base);
 }
 
-static const char *authorization(const struct credentials *credentials, char *out, size_t cap)
+static const char *identification(const struct credentials *credentials, char *out, size_t cap)
 {
-    const char *line = credentials_get(credentials)->authorization;
+    const struct credential_set *set = credentials_get(credentials);
+    const char *lines[] = {set->authorization, set->label};
+    size_t len = 0;
 
-    if (line == NULL)
-        return NULL;
-    (void)snprintf(out, cap, "%s\n", line);
+    out[0] = '\0';
+    for (unsigned i = 0; i < 2; i++)
+        if (lines[i] != NULL)
+            len += (size_t)snprintf(out + len, cap - len, "%s\n", lines[i]);
     return out;
 }
 
@@ -172,7 +175,7 @@ static void request_connect(struct request *rq, struct net_request request)
 {
     char headers[HEADERS_LEN_MAX];
 
-    request.headers = authorization(rq->client->credentials, headers, sizeof(headers));
+    request.headers = identification(rq->client->credentials, headers, sizeof(headers));
     rq->connection = connection_new(&request);
     rq->connection->is_stream = rq->stream != NULL;
     rq->connection->is_feed = rq->stream != NULL && rq->stream->is_of_mount;
@@ -355,7 +358,8 @@ int http_request(const char *addr, const struct credentials *credentials,
 {
     char headers[HEADERS_LEN_MAX];
     struct net_request sent = {addr, request->method, request->target,
-                               authorization(credentials, headers, sizeof(headers)), request->json};
+                               identification(credentials, headers, sizeof(headers)),
+                               request->json};
     struct net_response response;
     int status;
 

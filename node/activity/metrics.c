@@ -1,5 +1,5 @@
 /* metrics.c - counters of requests, in the Prometheus text format. */
-#include "node/routes/metrics.h"
+#include "node/activity/metrics.h"
 
 #include <inttypes.h>
 #include <stdatomic.h>

@@ -1,6 +1,6 @@
 /* metrics.h - counters of the requests that this process has served. Any thread, lock-free. */
-#ifndef KVFS_NODE_ROUTES_METRICS_H
-#define KVFS_NODE_ROUTES_METRICS_H
+#ifndef KVFS_NODE_ACTIVITY_METRICS_H
+#define KVFS_NODE_ACTIVITY_METRICS_H
 
 #include <stdint.h>
 
