@@ -25,6 +25,7 @@ struct callers {
     struct list watched; /* those with a deadline, or a signal that has not ended them */
     struct waiter *pool[POOL_MAX];
     unsigned n_pool;
+    struct call_tally tally;
     bool stop, sleeps; /* the thread is to end; it waits without a time limit */
     pthread_t thread;
 };
@@ -279,8 +280,20 @@ void caller_begin(struct callers *c, enum fs_call call, uid_t uid, gid_t gid, pi
     if ((call == CALL_GETATTR || call == CALL_LOOKUP) && c->n_in_dirs > 0)
         c->crowded_us = who->begun_us;
     c->n_in_dirs += holds_dir(who);
+    if (call != CALL_NONE)
+        call_tally_add(&c->tally, pid, uid, who->begun_us);
     list_insert(&c->all, &who->link);
     pthread_mutex_unlock(&c->lock);
+}
+
+size_t callers_recent(struct callers *c, struct thread_calls out[TALLY_SLOTS])
+{
+    size_t n;
+
+    pthread_mutex_lock(&c->lock);
+    n = call_tally_list(&c->tally, clock_now_us(), out);
+    pthread_mutex_unlock(&c->lock);
+    return n;
 }
 
 void caller_begin_helper(struct caller *who, struct caller *helper)

@@ -3,6 +3,7 @@
 
 #include <assert.h>
 
+#include "common/activity/actor.h"
 #include "common/base/log.h"
 #include "common/host/budgets.h"
 #include "common/io/spool.h"
@@ -22,7 +23,10 @@ int server_load_credentials(struct server *s, struct err *why)
 {
     struct credentials_opts opts = {.cfg = s->cfg, .token_file = s->opts->token_file};
     const char *at = s->opts->mountpoint;
+    char label[LABEL_LINE_SIZE];
 
+    opts.signature = label_write(CLIENT_MOUNT, at, label);
+    opts.label = label;
     /* A file that the mount hides would be reloaded from kvfs, where any writer can replace it. */
     opts.no_reload = mountpoint_covers(at, s->cfg->absolute_path) ||
                      mountpoint_covers(at, s->cfg->tls.ca_file) ||

@@ -20,6 +20,7 @@
 #include "common/proto/version.h"
 #include "common/ring/config.h"
 #include "fs/cache/saved_inodes.h"
+#include "fs/vfs/activity.h"
 #include "fs/vfs/impl.h"
 
 /*
@@ -41,6 +42,7 @@ enum fixed {
     FIXED_METRICS,
     FIXED_CONFIG,
     FIXED_LOCKS,
+    FIXED_ACTIVITY,
     N_FIXED
 };
 
@@ -50,6 +52,7 @@ static const char *const fixed_names[N_FIXED] = {
     [FIXED_METRICS] = "metrics",
     [FIXED_CONFIG] = "config",
     [FIXED_LOCKS] = "locks",
+    [FIXED_ACTIVITY] = "activity",
 };
 #define REPLICAS "replicas"
 #define SNAPSHOTS "snapshots"
@@ -160,7 +163,9 @@ void control_metrics(void *control, struct buf *out)
     report_metrics(&((struct control *)control)->opts.source, out);
 }
 
-static int make_text(struct control *c, const struct item *it, struct buf *out)
+/* who: needed only for a file that changes all the time. */
+static int make_text(struct control *c, const struct caller *who, const struct item *it,
+                     struct buf *out)
 {
     const struct layout *l = cluster_layout(c->opts.source.fs->cluster);
 
@@ -174,6 +179,8 @@ static int make_text(struct control *c, const struct item *it, struct buf *out)
         report_metrics(&c->opts.source, out);
     else if (it->fixed == FIXED_LOCKS)
         c->opts.report_locks(c->opts.locks, out);
+    else if (it->fixed == FIXED_ACTIVITY)
+        report_activity(&c->opts.source, who, out);
     else
         config_json(cluster_config(c->opts.source.fs->cluster), l, out);
     return out->err;
@@ -181,8 +188,8 @@ static int make_text(struct control *c, const struct item *it, struct buf *out)
 
 static bool changes_always(const struct item *it)
 {
-    return it->fixed_id &&
-           (it->fixed == FIXED_STATUS || it->fixed == FIXED_METRICS || it->fixed == FIXED_LOCKS);
+    return it->fixed_id && (it->fixed == FIXED_STATUS || it->fixed == FIXED_METRICS ||
+                            it->fixed == FIXED_LOCKS || it->fixed == FIXED_ACTIVITY);
 }
 
 static uint64_t ino_of(const struct item *it)
@@ -209,7 +216,7 @@ static int stat_item(struct control *c, const struct item *it, struct stat *out)
     struct meta m =
         meta_new(it->dir ? S_IFDIR | 0555 : S_IFREG | 0444, 0, d->uid, d->gid, c->since_ns);
     struct buf text = {0};
-    int err = it->dir || changes_always(it) ? 0 : make_text(c, it, &text);
+    int err = it->dir || changes_always(it) ? 0 : make_text(c, NULL, it, &text);
 
     m.size = text.len;
     buf_fini(&text);
@@ -362,7 +369,7 @@ int control_access(struct control *c, uint64_t id, int mask)
 
 /* --- contents --------------------------------------------------------------------------------- */
 
-int control_open(struct control *c, uint64_t id, int flags, struct buf *out)
+int control_open(struct control *c, struct caller *who, uint64_t id, int flags, struct buf *out)
 {
     struct item it;
     int err = find_item(c, id, &it);
@@ -372,7 +379,7 @@ int control_open(struct control *c, uint64_t id, int flags, struct buf *out)
     if (err == 0 && ((flags & O_ACCMODE) != O_RDONLY || (flags & O_TRUNC)))
         err = -EROFS;
     if (err == 0)
-        err = make_text(c, &it, out);
+        err = make_text(c, who, &it, out);
     buf_fini(&it.path);
     return err;
 }

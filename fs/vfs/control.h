@@ -8,6 +8,7 @@
  *   metrics       counters, in the Prometheus text format
  *   config        the cluster.json in force
  *   locks         JSON: holders and waiters
+ *   activity      JSON: the busiest processes, and the open files
  *   replicas/KEY  the same as GET /replicas/KEY at a node. KEY is written as the path of its file:
  *                 names mean what they mean in the mount. The key need not exist.
  *   snapshots/    see snapfs.h, whose own functions open what is there
@@ -44,7 +45,7 @@ void control_forget(struct control *c, uint64_t id, uint64_t nlookup);
 int control_getattr(struct control *c, uint64_t id, struct stat *out);
 int control_access(struct control *c, uint64_t id, int mask);
 /* flags: of open(2). *out: the text of the file, owned by the caller. */
-int control_open(struct control *c, uint64_t id, int flags, struct buf *out);
+int control_open(struct control *c, struct caller *who, uint64_t id, int flags, struct buf *out);
 /* -ESTALE: the kernel is to look the name up again, see control.c. */
 int control_opendir(struct control *c, struct caller *who, uint64_t id, int flags);
 /* Returns 1 and the entry at off, or 0 at the end. Nothing below replicas/ is listed. */

@@ -177,7 +177,7 @@ int opened_add_control(struct open_table *t, struct caller *who, uint64_t ino, i
         err = snapfs_open(snapfs_of(o), who, ino, flags, &f);
         o->snapshot_file = f;
     } else {
-        err = control_open(t->control, ino, flags, &text);
+        err = control_open(t->control, who, ino, flags, &text);
         if (err == 0)
             err = value_copy(buf_span(&text), &o->text);
         buf_fini(&text);

@@ -80,7 +80,7 @@ static char *text_of(struct world *w, const char *path)
 
     assert_int_equal(find(w, path, &e), 0);
     assert_true(S_ISREG(e.st.st_mode));
-    assert_int_equal(control_open(w->control, e.id, O_RDONLY, &text), 0);
+    assert_int_equal(control_open(w->control, &w->who, e.id, O_RDONLY, &text), 0);
     assert_true(e.st.st_size == 0 || (size_t)e.st.st_size == text.len);
     buf_u8(&text, 0);
     return (char *)text.data;
@@ -100,8 +100,8 @@ static void assert_text_has(struct world *w, const char *path, const char *part)
 static void the_directory_lists_what_it_has(void **state)
 {
     static const char *const want[] = {".",       "..",     "version", "status",
-                                       "metrics", "config", "locks", "replicas",
-                                       "snapshots"};
+                                       "metrics", "config", "locks", "activity",
+                                       "replicas", "snapshots"};
     struct world *w = world_new();
     struct fs_dirent d;
     struct fs_entry e, again;
@@ -243,7 +243,7 @@ static void ids_last_as_long_as_the_kernel_remembers_them(void **state)
     assert_int_equal(control_getattr(w->control, a.id, &a.st), 0);
     control_forget(w->control, a.id, 1);
     assert_int_equal(control_getattr(w->control, a.id, &a.st), -ESTALE);
-    assert_int_equal(control_open(w->control, a.id, O_RDONLY, &text), -ESTALE);
+    assert_int_equal(control_open(w->control, &w->who, a.id, O_RDONLY, &text), -ESTALE);
     assert_int_equal(find(w, "replicas", &a), 0);
     control_forget(w->control, a.id, 1000); /* lookups of the fixed entries are not counted */
     assert_int_equal(control_getattr(w->control, a.id, &a.st), 0);
@@ -261,10 +261,10 @@ static void nothing_can_be_changed(void **state)
     (void)state;
     assert_int_equal(find(w, "", &top), 0);
     assert_int_equal(find(w, "status", &e), 0);
-    assert_int_equal(control_open(w->control, e.id, O_WRONLY, &text), -EROFS);
-    assert_int_equal(control_open(w->control, e.id, O_RDWR, &text), -EROFS);
-    assert_int_equal(control_open(w->control, e.id, O_RDONLY | O_TRUNC, &text), -EROFS);
-    assert_int_equal(control_open(w->control, top.id, O_RDONLY, &text), -EISDIR);
+    assert_int_equal(control_open(w->control, &w->who, e.id, O_WRONLY, &text), -EROFS);
+    assert_int_equal(control_open(w->control, &w->who, e.id, O_RDWR, &text), -EROFS);
+    assert_int_equal(control_open(w->control, &w->who, e.id, O_RDONLY | O_TRUNC, &text), -EROFS);
+    assert_int_equal(control_open(w->control, &w->who, top.id, O_RDONLY, &text), -EISDIR);
     assert_int_equal(control_access(w->control, e.id, W_OK), -EROFS);
     assert_int_equal(control_access(w->control, e.id, X_OK), -EACCES);
     assert_int_equal(control_access(w->control, e.id, R_OK), 0);

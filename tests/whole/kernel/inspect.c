@@ -102,6 +102,14 @@ bool inspect_is_in_group(pid_t thread, gid_t group)
     return false;
 }
 
+/* Simulated programs have no names. */
+bool inspect_command(pid_t thread, char out[INSPECT_COMMAND_SIZE])
+{
+    (void)thread;
+    out[0] = '\0';
+    return false;
+}
+
 bool inspect_is_program(pid_t thread, const char *name)
 {
     (void)thread, (void)name;
