@@ -257,6 +257,7 @@ int command_parse(const struct command_group *groups, int argc, char **argv, str
     }
     if (ctl->command == NULL)
         return err_set(err, EXIT_USAGE, "no command given");
+    ctl->is_config_given = given[OPT_CONFIG] != NULL;
     ctl->config_path = given[OPT_CONFIG] != NULL ? given[OPT_CONFIG] : default_config();
     ctl->token_file = given[OPT_TOKEN_FILE];
     ctl->json = given[OPT_JSON] != NULL;

@@ -57,6 +57,7 @@ struct ctl {
     unsigned n_operands;
     const char *values[COMMAND_OPTIONS_MAX]; /* see ctl_option() */
     const char *config_path;
+    bool is_config_given;
     const char *token_file; /* NULL: the one that cluster.json names */
     bool json;
     bool moves_nodes; /* it gives nodes new addresses, so displaced ones count as they are */

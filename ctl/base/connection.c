@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "common/activity/actor.h"
 #include "common/base/json.h"
 #include "common/host/process.h"
 #include "common/io/spool.h"
@@ -45,7 +46,8 @@ static int find_token(struct ctl *ctl, const char **out, struct err *err)
 
 int ctl_load_config(struct ctl *ctl, struct err *err)
 {
-    struct credentials_opts opts = {.token_file = ctl->token_file};
+    char label[LABEL_LINE_SIZE];
+    struct credentials_opts opts = {.token_file = ctl->token_file, .label = label};
     int rc;
 
     if (ctl->cfg != NULL)
@@ -60,6 +62,7 @@ int ctl_load_config(struct ctl *ctl, struct err *err)
     if (rc == 0 && opts.token_file == NULL)
         rc = find_token(ctl, &opts.token_file, err);
     opts.cfg = ctl->cfg;
+    opts.signature = label_write(CLIENT_KVCTL, NULL, label);
     return rc < 0 ? rc : credentials_open(&opts, &ctl->credentials, err);
 }
 

@@ -1,6 +1,7 @@
 /* operand.c - parses the operands that describe nodes and rings. layout_begin() checks limits. */
 #include "ctl/base/operand.h"
 
+#include <ctype.h>
 #include <limits.h>
 #include <math.h>
 #include <stdlib.h>
@@ -14,6 +15,8 @@
 #include "ctl/base/output.h"
 
 #define DIGITS "0123456789"
+#define DAY_S INT64_C(86400)
+#define AGE_MAX_S (DAY_S * 365 * 200) /* in nanoseconds, it still fits */
 
 static int parse_attribute(char *text, struct node_change *node, struct err *err)
 {
@@ -129,4 +132,21 @@ int operand_directory(const char *text, struct buf *out, struct err *err)
     if (out->len > KEY_LEN_MAX)
         return err_set(err, EXIT_USAGE, "a prefix has at most %u bytes", KEY_LEN_MAX);
     return out->err;
+}
+
+int operand_age(const char *option, const char *text, int64_t *seconds, struct err *err)
+{
+    static const char units[] = "smhdwy";
+    static const int64_t unit_s[] = {1, 60, 3600, DAY_S, 7 * DAY_S, 365 * DAY_S};
+    char *end;
+    long long n = strtoll(text, &end, 10);
+    const char *unit = end[0] != '\0' && end[1] == '\0' ? strchr(units, end[0]) : NULL;
+
+    if (!isdigit((unsigned char)text[0]) || unit == NULL || n > AGE_MAX_S / unit_s[unit - units])
+        return err_set(err, EXIT_USAGE,
+                       "%s: '%s' is not an age such as 90d; the units are s, m, h, d, w "
+                       "and y, up to 200y",
+                       option, text);
+    *seconds = n * unit_s[unit - units];
+    return EXIT_OK;
 }

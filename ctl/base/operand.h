@@ -23,4 +23,7 @@ int operand_setting(char *text, struct ring_settings *settings, struct err *err)
 /* Appends the prefix of a directory, which ends in '/'; none for "/". May also return -ENOMEM. */
 int operand_directory(const char *text, struct buf *out, struct err *err);
 
+/* A number with the unit s, m, h, d, w or y. `option` names it in the error. */
+int operand_age(const char *option, const char *text, int64_t *seconds, struct err *err);
+
 #endif

@@ -5,6 +5,8 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "common/proto/key_class.h"
+#include "ctl/activity/deleted_by.h"
 #include "ctl/backup/into.h"
 #include "ctl/backup/placement.h"
 #include "ctl/backup/saved_range.h"
@@ -32,6 +34,7 @@ static const struct {
 struct restoration {
     struct comparison compare;
     struct vacancy vacancy;
+    struct deleted_by deleted_by;
     struct forecast forecast;
     struct rollback *rollback;
     enum { PASS_COUNT, PASS_APPLY } pass;
@@ -65,8 +68,11 @@ static int visit(void *ctx, const struct name_pair *found)
 {
     struct restoration *r = ctx;
     struct name_pair p = *found;
-    int rc = r->compare.keeps_live ? vacancy_check(&r->vacancy, &p) : 0;
+    int rc;
 
+    if (p.saved != NULL && !deleted_by_has(&r->deleted_by, key_placed_as(buf_span(&p.saved->key))))
+        return 0;
+    rc = r->compare.keeps_live ? vacancy_check(&r->vacancy, &p) : 0;
     if (rc < 0)
         return rc;
     return r->pass == PASS_COUNT ? count(r, &p) : apply(r, &p);
@@ -223,16 +229,20 @@ static int run(struct ctl *ctl, struct err *err)
     int rc;
 
     if (snap_check_name(span_str(ctl->operands[0]), err) < 0 ||
-        selection_parse(ctl, &r.compare.selection, err) != EXIT_OK)
+        selection_parse(ctl, &r.compare.selection, err) != EXIT_OK ||
+        deleted_by_parse(ctl, &r.deleted_by, err) != EXIT_OK)
         return EXIT_USAGE;
     rc = into_parse(ctl, r.compare.selection.prefix, &into, err);
     r.compare.into = buf_span(&into);
-    r.compare.keeps_live = into.len > 0 || ctl_option(ctl, "missing") != NULL;
+    r.compare.keeps_live =
+        into.len > 0 || r.deleted_by.is_given || ctl_option(ctl, "missing") != NULL;
     if (rc == 0)
         rc = ctl_connect(ctl, err);
     if (rc == 0)
         rc = saved_range_find(&saved, ctl->cluster, ctl->operands[0], r.compare.selection.prefix,
                               err);
+    if (rc == 0)
+        rc = deleted_by_fetch(ctl, &r.deleted_by, r.compare.selection, err);
     if (rc == 0 && !r.compare.keeps_live &&
         (rc = selection_check_saved(r.compare.selection, saved.prefix, err)) < 0)
         err_wrap(err, rc, "the snapshot was not restored");
@@ -252,7 +262,8 @@ static int run(struct ctl *ctl, struct err *err)
                           &r.rollback);
     }
     if (rc == 0)
-        rc = plan_and_restore(ctl, &r, err);
+        rc = deleted_by_result(&r.deleted_by, plan_and_restore(ctl, &r, err));
+    deleted_by_fini(&r.deleted_by);
     rollback_free(r.rollback);
     cluster_cut_close(ctl->cluster, r.compare.cut);
     forecast_fini(&r.forecast);
@@ -279,8 +290,11 @@ const struct command snapshot_restore_command = {
     .options = {SELECTION_OPTIONS,
                 {.name = "missing",
                  .help = "Bring back only the keys that are absent, and change nothing else."},
+                DELETED_BY_OPTION,
                 INTO_OPTION,
-                {.name = "dry-run", .help = "Show the plan, and change nothing."},
+                {.name = "dry-run",
+                 .abbreviation = "d",
+                 .help = "Show the plan, and change nothing."},
                 {.name = "list", .help = "Name every key in the plan, not just five of each kind."},
                 {.name = "yes", .help = "Do not ask for confirmation."}},
     .run = run,

@@ -1,5 +1,4 @@
 /* du.c - kvctl du: its options, and its table or JSON. */
-#include <ctype.h>
 #include <inttypes.h>
 #include <pwd.h>
 #include <stdlib.h>
@@ -17,8 +16,6 @@
 #define DEPTH_MAX 2048U
 #define LIMIT_DEFAULT 1000U
 #define LIMIT_MAX 100000U
-#define DAY_S INT64_C(86400)
-#define AGE_MAX_S (DAY_S * 365 * 200) /* in nanoseconds, it still fits */
 
 /* --- text --- */
 
@@ -130,23 +127,6 @@ static int print_json(const struct breakdown *b)
 
 /* --- the command --- */
 
-static int parse_age(const char *text, int64_t *seconds, struct err *err)
-{
-    static const char units[] = "smhdwy";
-    static const int64_t unit_s[] = {1, 60, 3600, DAY_S, 7 * DAY_S, 365 * DAY_S};
-    char *end;
-    long long n = strtoll(text, &end, 10);
-    const char *unit = end[0] != '\0' && end[1] == '\0' ? strchr(units, end[0]) : NULL;
-
-    if (!isdigit((unsigned char)text[0]) || unit == NULL || n > AGE_MAX_S / unit_s[unit - units])
-        return err_set(err, EXIT_USAGE,
-                       "--older-than: '%s' is not an age such as 90d; the units are s, m, h, d, w "
-                       "and y, up to 200y",
-                       text);
-    *seconds = n * unit_s[unit - units];
-    return EXIT_OK;
-}
-
 static int read_options(const struct ctl *ctl, struct breakdown *b, int64_t *age_s, struct err *err)
 {
     const char *age = ctl_option(ctl, "older-than"), *snapshot = ctl_option(ctl, "snapshot");
@@ -160,7 +140,7 @@ static int read_options(const struct ctl *ctl, struct breakdown *b, int64_t *age
     if (rc == EXIT_OK)
         rc = ctl_option_number(ctl, "limit", LIMIT_MAX, &b->limit, err);
     if (rc == EXIT_OK && age != NULL)
-        rc = parse_age(age, age_s, err);
+        rc = operand_age("--older-than", age, age_s, err);
     if (rc == EXIT_OK && ctl->n_operands > 0)
         rc = operand_directory(ctl->operands[0], &b->prefix, err);
     return rc;

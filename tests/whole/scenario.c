@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tests/whole/checks/deletions.h"
 #include "tests/whole/checks/disks.h"
 #include "tests/whole/checks/old_readers.h"
 #include "tests/whole/checks/progress.h"
@@ -143,6 +144,8 @@ static void remove_tree(struct program *p, const char *dir)
         else if ((err = read_file(p, key.text, &bytes)) != -ELOOP && err != -ENXIO)
             require_success(p, err); /* it is no link or special file */
         require_success(p, do_remove(p, key.text));
+        if (key.text[strlen(key.text) - 1] != '/') /* a directory may have no key */
+            deletions_expect(p, key.text);
     }
     buf_fini(&names);
     buf_fini(&bytes);
@@ -231,6 +234,7 @@ void scenario_run(void *unused)
     workloads_check(p);
     workloads_check_at_end(p);
     remove_tree(p, "");
+    deletions_check();
     if (world.block_lease_s != 0)
         check_leftovers(p);
     else if (chance(150))

@@ -21,6 +21,7 @@ const char *const guarantee_names[N_GUARANTEES] = {
     [QUOTAS] = "Quotas",
     [EXPIRY] = "Expiry",
     [DATES] = "Dates",
+    [DELETION_LOG] = "Deletion log",
     [DOCUMENTED_ERRORS] = "Documented errors",
     [PROGRESS] = "Progress",
     [NO_LEFTOVERS] = "No leftovers",

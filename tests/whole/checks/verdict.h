@@ -20,6 +20,7 @@ enum guarantee {
     QUOTAS,
     EXPIRY,
     DATES,
+    DELETION_LOG,
     DOCUMENTED_ERRORS,
     PROGRESS,
     NO_LEFTOVERS,

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "tests/whole/checks/deletions.h"
 #include "tests/whole/machines/nodes.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
@@ -29,6 +30,7 @@ struct program *program_new(struct session *session)
     p->task.kernel = session != NULL ? session->kernel : NULL;
     p->step_us = vt_now();
     task_init(&p->task);
+    deletions_note_program(p);
     return p;
 }
 

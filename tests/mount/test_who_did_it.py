@@ -1,0 +1,281 @@
+"""kvctl deletions, top and clients, .kvfs/activity, and the log lines that name a client."""
+import json
+import os
+import pathlib
+import re
+import shlex
+import socket
+import subprocess
+
+import pytest
+
+from clusters.s3 import SecuredS3
+from features.trees import described, fill
+from host.users import acting_as
+from kvctl import KVCTL, kvctl
+from kvtest import ROOT, meanwhile, soon
+
+HOST = socket.gethostname()
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    return make_cluster(SecuredS3)
+
+
+@pytest.fixture
+def mount_as(cluster, make_mount):
+    """mount_as(name, *options) mounts with a new token of that name."""
+    def make(name, *options):
+        token = cluster.dir / f"{name}.token"
+        token.write_bytes(kvctl(cluster, "token", "create", name).stdout)
+        return make_mount(f"token_file={token}", *options)
+
+    return make
+
+
+@pytest.fixture
+def s3(cluster):
+    client = cluster.s3(cluster.credentials("pipeline"))
+    assert client.call("PUT", "box").status == 200
+    return client
+
+
+def ask(cluster, *args, code=0):
+    return json.loads(kvctl(cluster, "--json", *args, code=code).stdout)
+
+
+def events(cluster, *fields, code=0):
+    return sorted(tuple(event.get(name) for name in fields)
+                  for event in ask(cluster, "deletions", "--list", code=code)["events"])
+
+
+def shell(line):
+    """Runs a command as it was printed."""
+    env = {**os.environ, "PATH": f"{pathlib.Path(KVCTL).parent}:{os.environ['PATH']}"}
+    done = subprocess.run(["bash", "-c", line], env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                          check=False)
+    assert done.returncode == 0, done
+    return done.stdout
+
+
+def run(*command):
+    """Returns the pid."""
+    with subprocess.Popen(command) as process:
+        assert process.wait() == 0
+    return process.pid
+
+
+def put(cluster, *keys):
+    for key in keys:
+        assert cluster.http("PUT", f"/kv/{key}", b"old").status in (200, 201)
+
+
+def test_two_commands_find_and_undo_an_rm_r(cluster, mount_as, s3):
+    careless, other = mount_as("careless"), mount_as("other")
+    docs, scratch = other.path / "box/docs", other.path / "box/scratch"
+    fill(docs / "guide")
+    scratch.mkdir()
+    for name in "renamed", "deleted", "deleted-by-s3", "edited":
+        (docs / "guide" / f"to-be-{name}").write_text("old")
+    (docs / "stays").write_text("old")
+    kvctl(cluster, "snapshot", "create", "hourly")
+    (docs / "guide/to-be-renamed").rename(docs / "renamed")
+    (docs / "guide/to-be-deleted").unlink()
+    assert s3.call("DELETE", "box/docs/guide/to-be-deleted-by-s3").status == 204
+    (docs / "stays").write_text("newer")
+    soon(lambda: sorted(p.name for p in (careless.path / "box/docs/guide").glob("to-be-*")), ["to-be-edited"])
+    before = described(docs / "guide")
+
+    def work(i, _):
+        if i == 0:
+            (scratch / "f").write_text("x")
+            (scratch / "f").unlink()
+        else:
+            s3.store("box/incoming", b"x")
+            assert s3.call("DELETE", "box/incoming").status == 204
+
+    with meanwhile(2, work):
+        pid = run("rm", "-r", careless.path / "box/docs/guide")
+        advice = re.search(r"`(kvctl deletions --path )\S+?`", (ROOT / "docs/guide/troubleshooting.md").read_text())[1]
+        shown = shell(f"{advice}box/docs --config {shlex.quote(str(cluster.config_path))}")
+        assert re.search(rf"{HOST}:{careless.path} +careless +{os.getuid()} +{pid} +"
+                         rf"deleted {len(before)} keys in box/docs/guide/\n", shown), shown
+        shell(shown.splitlines()[-1])
+
+    docs = mount_as("fresh").path / "box/docs"
+    after = described(docs / "guide")
+    del before["."][3], after["."][3]  # the others have changed the directory's time since the snapshot
+    assert after == before
+    assert {p.name: p.read_text() for p in docs.iterdir() if p.is_file()} == {"renamed": "old", "stays": "newer"}
+
+
+def test_a_key_that_another_has_deleted_since_stays_deleted(cluster, mount):
+    put(cluster, "d%20'%C3%A4/a", "d%20'%C3%A4/b")
+    kvctl(cluster, "snapshot", "create", "s")
+    folder = mount.path / "d 'ä"
+    run("rm", folder / "a", folder / "b")
+    put(cluster, "d%20'%C3%A4/b")
+    assert cluster.http("DELETE", "/kv/d%20'%C3%A4/b").status == 204
+    shell(kvctl(cluster, "deletions").stdout.decode().splitlines()[-1])
+    assert [entry["key"] for entry in cluster.http("GET", "/kv").json()["keys"] if entry["size"]] == ["d 'ä/a"]
+
+
+def test_the_restore_tells_of_keys_that_are_newer_than_the_snapshot(cluster, mount):
+    put(cluster, "old")
+    assert b"no such deletion" in kvctl(cluster, "deletions").stdout
+    kvctl(cluster, "snapshot", "create", "s")
+    put(cluster, "new")
+    run("rm", mount.path / "old", mount.path / "new")
+    [found] = ask(cluster, "deletions")["runs"]
+    done = kvctl(cluster, "snapshot", "restore", "s", "--deleted-by", found["run"], code=5)
+    assert b"the snapshot does not have: 1" in done.stderr
+    assert cluster.http("GET", "/kv/old").body == b"old"
+    assert b"no such run" in kvctl(cluster, "snapshot", "restore", "s", "--deleted-by", "0" * 12 + "-1-1", code=1).stderr
+
+
+@pytest.mark.parametrize("options", [(), ("writebehind",)])
+def test_renames_and_links_are_told_from_deletions(cluster, mount_as, options):
+    mount = mount_as("m", *options)
+    top = mount.path
+    (top / "dir").mkdir()
+    for name in "a", "b", "c", "plain", "first", "other", "dir/x", "overwritten":
+        (top / name).write_text(name)
+    os.link(top / "first", top / "second")
+    os.link(top / "other", top / "alias")
+    mount.stop()
+    mount.start()
+    (top / "overwritten").write_text("new")
+    (top / "a").rename(top / "a2")
+    (top / "b").rename(top / "c")
+    (top / "dir").rename(top / "dir2")
+    pid = run("rm", top / "plain", top / "first", top / "alias")
+    mount.stop()
+    soon(lambda: events(cluster, "key", "action", "to", "token", "doubtful"), [
+        (key, action, to, "m", False) for key, action, to in [
+            ("a", "renamed", "a2"), ("alias", "deleted", None), ("b", "renamed", "c"), ("c", "replaced", None),
+            ("dir/", "renamed", "dir2/"), ("dir/x", "renamed", "dir2/x"), ("first", "deleted", None),
+            ("plain", "deleted", None)]])
+    assert {event["pid"] for event in ask(cluster, "deletions", "--list")["events"]
+            if event["action"] == "deleted"} == {pid}
+
+
+def test_http_s3_kvctl_and_expiry_are_named(cluster, mount, s3):
+    put(cluster, "one", "many/a", "many/b", "from", "onto", "box/one", "box/several", "linked")
+    os.link(mount.path / "linked", mount.path / "link")
+    kvctl(cluster, "snapshot", "create", "s", "--prefix", "extra/")
+    put(cluster, "extra/k", "brief?ttl=1")
+    kvctl(cluster, "snapshot", "restore", "s", "--prefix", "extra/")
+    for method, path in [("DELETE", "/kv/one"), ("DELETE", "/kv/link"), ("DELETE", "/kv?prefix=many/"),
+                         ("POST", "/kv/onto?move_from=from")]:
+        assert cluster.http(method, path).status in (200, 204)
+    assert cluster.http("DELETE", "/kv/never-there").status == 404
+    assert s3.call("DELETE", "box/one").status == 204
+    assert s3.delete_many("box", ["several", "never-there"]).status == 200
+    soon(lambda: events(cluster, "key", "action", "kind", "token"), [
+        ("box/one", "deleted", "s3", "pipeline"), ("box/several", "deleted", "s3", "pipeline"),
+        ("brief", "deleted", "expiry", None), ("extra/k", "deleted", "kvctl", "admin"),
+        ("from", "renamed", "http", "admin"), ("link", "deleted", "http", "admin"),
+        ("many/a", "deleted", "http", "admin"), ("many/b", "deleted", "http", "admin"),
+        ("one", "deleted", "http", "admin"), ("onto", "replaced", "http", "admin")])
+
+
+def test_the_log_outlasts_a_restart_and_a_node_that_is_down_is_named(cluster, mount_as):
+    put(cluster, "a%1Bb")
+    (mount_as("m").path / "a\x1bb").unlink()
+    soon(lambda: [b"a%1Bb" in cluster.http("GET", "/activity/log", node=i).body for i in (1, 2, 3)], [True] * 3)
+    cluster.stop(1, 2, 3)
+    cluster.start(1, 2)
+    for command in "deletions", "clients", "top":
+        assert b"what node-3 has seen is missing" in kvctl(cluster, command, code=5).stderr
+    assert events(cluster, "key", "token", "doubtful", code=5) == [("a\x1bb", "m", False)]
+    done = kvctl(cluster, "deletions", "--since", "7d", code=5)
+    assert b"deleted a\\x1bb\n" in done.stdout and b"The logs reach back to" in done.stdout
+    assert b"--since 7d reaches beyond the logs" in done.stderr
+    cluster.start(3, extra=["--deletion-log", "0"])
+    assert b"--deletion-log 0" in kvctl(cluster, "deletions", code=5).stderr
+    assert not list(cluster.data_dir(3).glob("deletions*"))
+
+
+def test_bad_input_is_named_and_only_an_admin_may_ask(cluster):
+    for *args, named in [("deletions", "--since", "2 fortnights"), ("top", "--sort", "colour"),
+                         ("top", "--every", "0"), ("snapshot", "restore", "s", "--deleted-by", "me")]:
+        assert named.encode() in kvctl(cluster, *args, named, code=2).stderr
+    assert b"did you mean 'team/'" in kvctl(cluster, "deletions", "--path", "/team").stderr
+    token = cluster.dir / "writer.token"
+    token.write_bytes(kvctl(cluster, "token", "create", "writer").stdout)
+    for command in "deletions", "clients", "top":
+        assert b"admin token" in kvctl(cluster, "--token-file", token, command, code=4).stderr
+    for path in "/activity", "/activity/log", "/activity/overview":
+        assert cluster.http("GET", path, token=token.read_text().strip()).status == 403
+
+
+def test_clients_and_top_name_each_door(cluster, mount_as, s3):
+    idle, busy = mount_as("idle"), mount_as("busy")
+    (busy.path / "team/src/deep").mkdir(parents=True)
+    s3.store("box/tables/big", bytes(8 << 20))
+    listed = {(c["client"], c["token"], c["version"]) for c in ask(cluster, "clients")["clients"]}
+    version = (idle.path / ".kvfs/version").read_text().strip()
+    assert {(f"{HOST}:{idle.path}", "idle", version), (f"{HOST}:{busy.path}", "busy", version)} <= listed
+    assert [client[-5:] for client, token, _ in listed if token == "pipeline"] == [" (S3)"]
+
+    def work(i, _):
+        if i == 0:
+            (busy.path / "team/src/deep/f").write_text("x")
+        elif i == 1:
+            assert s3.get("box/tables/big").status == 200
+        else:
+            assert cluster.http("PUT", "/kv/uploads/u", bytes(4 << 20)).status in (200, 201)
+
+    def first(*options):
+        return [(row["token"], row["directory"]) for row in ask(cluster, "top", *options)["rows"][:1]]
+
+    with meanwhile(3, work):
+        soon(first, [("busy", "team/src/")])
+        soon(lambda: first("--sort", "read"), [("pipeline", "box/tables/")])
+        soon(lambda: first("--sort", "written"), [("admin", "uploads/")])
+        soon(lambda: first("--sort", "read", "team/"), [("busy", "team/src/deep/")])
+        assert re.search(rf"{busy.path} +busy +team/src/ ", kvctl(cluster, "top").stdout.decode())
+
+
+def test_administrative_changes_and_refused_tokens_are_logged(cluster):
+    def lines(event):
+        return {line.split(f" {event} ")[1] for i in (1, 2, 3) for line in cluster.log(i).splitlines()
+                if f" {event} " in line}
+
+    for command in ["token create boss --role admin", "token revoke boss", "quota set team/ --bytes 1G",
+                    "quota set team/ --bytes 2G", "quota remove team/", "snapshot create s", "snapshot delete s",
+                    "ring set copy_rate=1000000"]:
+        kvctl(cluster, *command.split())
+    changes = [re.fullmatch(rf'what=(\w+) action=(\w+) name=(\S+) token=admin addr=\S+ client="{HOST} \(kvctl\)"', line)
+               for line in lines("admin-change")]
+    assert {" ".join(change.groups()) for change in changes} == {
+        "token created boss", "token removed boss", "quota created team/", "quota changed team/",
+        "quota removed team/", "snapshot created s", "snapshot removed s", "ring changed -"}
+    assert lines("token-refused") == set()
+    for _ in range(3):
+        assert cluster.http("GET", "/kv/a", token="kvfs_" + "0" * 64).status == 401
+    assert cluster.s3(("nobody", "wrong"), node=2).get("box/a").status == 403
+    assert [re.findall(r"token-refused addr=\S+ via=(\w+)", cluster.log(i)) for i in (1, 2)] == [["HTTP"], ["S3"]]
+
+
+@pytest.mark.root
+def test_the_mount_shows_users_only_their_own_activity(make_mount):
+    def activity():
+        return json.loads((top / ".kvfs/activity").read_text())
+
+    top = make_mount("allow_other").path
+    top.chmod(0o777)
+    top.parent.chmod(0o755)
+    with open(top / "secret", "w"), subprocess.Popen(["tee", top / "theirs"], stdin=subprocess.PIPE, user=1234) as tee:
+        soon(lambda: activity()["open_files"], [{"path": "secret", "pid": os.getpid(), "writes": True},
+                                                {"path": "theirs", "pid": tee.pid, "writes": True}])
+        assert (tee.pid, 1234, "tee") in [(p["pid"], p["uid"], p["command"]) for p in activity()["processes"]]
+        for i in range(30):
+            (top / f"f{i}").touch()
+        busiest = activity()["processes"][0]
+        assert (busiest["pid"], busiest["uid"]) == (os.getpid(), 0) and busiest["calls"] >= 30
+        with acting_as(1234):
+            own = activity()
+        assert [f["path"] for f in own["open_files"]] == ["theirs"]
+        assert {p["uid"] for p in own["processes"]} == {1234}
