@@ -58,6 +58,7 @@ nav:
       - operations/kvctl.md
       - operations/backups.md
       - operations/monitoring.md
+      - operations/activity.md
       - operations/log-events.md
       - operations/operating.md
       - operations/hardware.md
