@@ -14,7 +14,7 @@ LAYERS = {
     "common": ["base", "text", "host", "tls", "cli", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
                "proto/encodings", "ring", "io", "transport",
                *CLIENT, "client", "lock", "keycache", "cluster", "activity", "status"],
-    "node": ["store", "store/wal", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica",
+    "node": ["store", "store/disk/wal", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica",
              "activity", "salvage", "repair", "upkeep", "status", "http", "page", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
@@ -46,7 +46,7 @@ def may_use(user, used):
         others = {"plugin": ["grpc", "host"], "provisioner": ["kube"], "volumes": ["kube", "provisioner"]}
         return used_folder in (folder, "base", *others.get(folder, []))
     if used_folder.startswith("store/"):  # only start-up chooses a backend
-        return folder in (used_folder, "")
+        return folder in (used_folder, used_folder.removesuffix("/wal"), "")
     return LAYERS[top].index(used_folder) <= LAYERS[top].index(folder)
 
 

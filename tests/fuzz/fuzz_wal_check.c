@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "node/store/wal/wal_check.h"
+#include "node/store/disk/wal/wal_check.h"
 #include "tests/fuzz/grammar.h"
 
 #define N_LOGS 2u

@@ -17,7 +17,7 @@
 #include "node/store/disk/doubt.h"
 #include "node/store/disk/store_disk.h"
 #include "node/store/disk/table_list.h"
-#include "node/store/wal/wal_files.h"
+#include "node/store/disk/wal/wal_files.h"
 
 /* The damaged store's files, and what has been found in them. */
 struct damaged_db {

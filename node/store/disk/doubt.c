@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "node/store/data_dir.h"
-#include "node/store/wal/wal_files.h"
+#include "node/store/disk/wal/wal_files.h"
 
 #define MARK_NAME "in-doubt"
 

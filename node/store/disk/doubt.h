@@ -8,7 +8,7 @@
 #define KVFS_NODE_STORE_DISK_DOUBT_H
 
 #include "common/base/err.h"
-#include "node/store/wal/wal_check.h"
+#include "node/store/disk/wal/wal_check.h"
 
 /* Marks the store, and copies the flawed log and all later ones to DIR/doubtful-NUMBER.log. */
 int doubt_raise(const char *dir, const char *db, const struct wal_report *flaw);

@@ -20,8 +20,8 @@
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 #include "common/host/budgets.h"
-#include "node/store/wal/wal_check.h"
-#include "node/store/wal/wal_files.h"
+#include "node/store/disk/wal/wal_check.h"
+#include "node/store/disk/wal/wal_files.h"
 
 /* A shard must hold several of the 1 MiB indexes and filters that versions up to 0.4.0 wrote. */
 #define CACHE_SHARD_BITS 1

@@ -15,7 +15,7 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
-#include "node/store/wal/manifest.h"
+#include "node/store/disk/wal/manifest.h"
 
 enum rocks_family { ROCKS_STATE, ROCKS_META, ROCKS_DATA, ROCKS_N_FAMILIES };
 

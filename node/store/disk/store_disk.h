@@ -15,7 +15,7 @@
 #include "node/store/disk/rocks.h"
 #include "node/store/disk/sweeper.h"
 #include "node/store/disk/value_file.h"
-#include "node/store/wal/wal_check.h"
+#include "node/store/disk/wal/wal_check.h"
 #include "node/store/store.h"
 
 /*

@@ -18,7 +18,7 @@
 #include "common/base/minmax.h"
 #include "common/proto/crc.h"
 #include "node/store/data_dir.h"
-#include "node/store/wal/log_format.h"
+#include "node/store/disk/wal/log_format.h"
 #include "node/store/disk/rocks.h"
 
 #define MANIFEST_NAME "MANIFEST-000001"

@@ -1,5 +1,5 @@
 /* wal_files.c - lists, reads and copies the write-ahead logs in the directory of a database. */
-#include "node/store/wal/wal_files.h"
+#include "node/store/disk/wal/wal_files.h"
 
 #include <dirent.h>
 #include <errno.h>

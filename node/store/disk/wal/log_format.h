@@ -6,8 +6,8 @@
  *
  *   u32 checksum (crc32c of type and bytes, masked), u16 length, u8 type, bytes
  */
-#ifndef KVFS_NODE_STORE_WAL_LOG_FORMAT_H
-#define KVFS_NODE_STORE_WAL_LOG_FORMAT_H
+#ifndef KVFS_NODE_STORE_DISK_WAL_LOG_FORMAT_H
+#define KVFS_NODE_STORE_DISK_WAL_LOG_FORMAT_H
 
 #include <stdint.h>
 

@@ -2,8 +2,8 @@
  * wal_files.h - the files of RocksDB's write-ahead logs, DB/NUMBER.log. Every call blocks on the
  * disk, and returns -errno on failure.
  */
-#ifndef KVFS_NODE_STORE_WAL_WAL_FILES_H
-#define KVFS_NODE_STORE_WAL_WAL_FILES_H
+#ifndef KVFS_NODE_STORE_DISK_WAL_WAL_FILES_H
+#define KVFS_NODE_STORE_DISK_WAL_WAL_FILES_H
 
 #include "common/base/buf.h"
 

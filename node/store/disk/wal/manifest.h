@@ -4,8 +4,8 @@
  * Opening a database writes one record per column family. If only the last of them are lost, so are
  * their tables, and no number that the library reports shows it.
  */
-#ifndef KVFS_NODE_STORE_WAL_MANIFEST_H
-#define KVFS_NODE_STORE_WAL_MANIFEST_H
+#ifndef KVFS_NODE_STORE_DISK_WAL_MANIFEST_H
+#define KVFS_NODE_STORE_DISK_WAL_MANIFEST_H
 
 #include <stdint.h>
 

@@ -1,5 +1,5 @@
 /* manifest.c - a fingerprint of RocksDB's MANIFEST. */
-#include "node/store/wal/manifest.h"
+#include "node/store/disk/wal/manifest.h"
 
 #include <errno.h>
 #include <limits.h>

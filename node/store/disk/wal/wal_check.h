@@ -12,8 +12,8 @@
  * of a log count as an unfinished write. The exception is a file that provably extends beyond the
  * flawed record: a later write had begun, so that record had been synced.
  */
-#ifndef KVFS_NODE_STORE_WAL_WAL_CHECK_H
-#define KVFS_NODE_STORE_WAL_WAL_CHECK_H
+#ifndef KVFS_NODE_STORE_DISK_WAL_WAL_CHECK_H
+#define KVFS_NODE_STORE_DISK_WAL_WAL_CHECK_H
 
 #include <stdint.h>
 

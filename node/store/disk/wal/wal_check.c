@@ -4,14 +4,14 @@
  * A record is a batch of writes. It begins with the u64 sequence number of the first, and their u32
  * count. Version 0.4.0 kept up to 1 MiB of zeros behind the last record.
  */
-#include "node/store/wal/wal_check.h"
+#include "node/store/disk/wal/wal_check.h"
 
 #include <string.h>
 
 #include "common/proto/crc.h"
 #include "common/base/minmax.h"
-#include "node/store/wal/log_format.h"
-#include "node/store/wal/wal_files.h"
+#include "node/store/disk/wal/log_format.h"
+#include "node/store/disk/wal/wal_files.h"
 
 #define BATCH_HEAD_LEN 12u
 #define BATCH_TAIL_LEN (sizeof(WAL_SYNCED_END) - 1)
