@@ -409,7 +409,7 @@ static bool try_enqueue(struct batcher *b, struct call *c, const struct message 
     *m = (struct member){.queue = q, .call = c, .deadline.fire = on_deadline, .key = msg->key};
     if (kind == BATCH_ACCEPTS) {
         m->version = msg->record.version;
-        m->has_value = !(msg->flags & MSG_SAME_VALUE);
+        m->has_value = !(msg->flags & (MSG_SAME_VALUE | MSG_SPLICE));
     }
     list_init(&m->link);
     c->carrier = &b->base;

@@ -6,12 +6,15 @@
 
 /* Later messages are declined: on a slow store, they do better in parallel. */
 #define SERIAL_US_MAX 20000u
+/* A splice takes more memory than its message, until it is stored. */
+#define SPLICED_LEN_MAX (512U << 10)
 
 struct batch {
     struct buf *out;
     unsigned status;
     struct replica_request *accepts[BATCH_ITEMS_MAX]; /* valid, of distinct keys, not yet stored */
     unsigned n_accepts;
+    uint64_t spliced_len; /* of those */
 };
 
 /* Tells the client to send the message alone. Frees rq. */
@@ -45,6 +48,7 @@ static void commit_accepts(struct batch *b)
     for (unsigned i = 0; i < b->n_accepts; i++)
         respond(b, b->accepts[i]);
     b->n_accepts = 0;
+    b->spliced_len = 0;
 }
 
 static void add_accept(struct batch *b, struct replica_request *rq)
@@ -54,6 +58,9 @@ static void add_accept(struct batch *b, struct replica_request *rq)
         if (span_eq(b->accepts[i]->m.key, rq->m.key))
             commit_accepts(b); /* rq must be checked against what that one stores */
     b->accepts[b->n_accepts++] = rq;
+    b->spliced_len += rq->m.spliced_len;
+    if (b->spliced_len >= SPLICED_LEN_MAX)
+        commit_accepts(b);
 }
 
 /* Returns the complete request, which may have failed, or NULL if it does not belong in a batch. */

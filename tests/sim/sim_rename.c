@@ -21,6 +21,7 @@
 #define N_OPS 20u /* of each actor */
 #define FILES_MAX (N_ACTORS * N_OPS + 1)
 #define LARGE (INLINE_VALUE_MAX + 1)
+#define MEDIUM 2000U /* with the file's number: enough to be spliced */
 #define TOMBSTONE_AGE_US 20000000ull
 
 static const char *const names[N_NAMES] = {"a", "b", "c/x", "d/x"};
@@ -34,12 +35,23 @@ static enum {
     READS_CLEAR_NOTHING, /* no fault: the scrub has not come to the source yet */
     RECEIPT_UNCONFIRMED, /* in addition */
 } planted;
+static unsigned n_spliced, n_not_spliced;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 __typeof__(record_outcome) __real_record_outcome, __wrap_record_outcome;
 __typeof__(outcomes_get) __real_outcomes_get, __wrap_outcomes_get;
 __typeof__(receipts_confirm) __real_receipts_confirm, __wrap_receipts_confirm;
 __typeof__(intent_clear_soon) __real_intent_clear_soon, __wrap_intent_clear_soon;
+bool __real_splice_value(void *rq), __wrap_splice_value(void *rq);
+
+bool __wrap_splice_value(void *rq)
+{
+    bool has_bytes = __real_splice_value(rq);
+
+    n_spliced += has_bytes;
+    n_not_spliced += !has_bytes;
+    return has_bytes;
+}
 
 /* Only whoever stored an abort note sees it, so a late renamer publishes after the rollback. */
 enum rename_outcome __wrap_record_outcome(const struct record *target, struct ballot id)
@@ -236,7 +248,8 @@ static void begin_action(struct actor *a, enum action action, unsigned name, uns
     a->write = write;
     memset(a->touched, 0, sizeof(a->touched));
     if (action == CREATE) {
-        uint64_t size = rng_chance(&run->sim->rng, 200) ? LARGE : 1;
+        uint64_t small = run->n_files % 2 == 1 ? MEDIUM + run->n_files : 1;
+        uint64_t size = rng_chance(&run->sim->rng, 200) ? LARGE : small;
 
         a->file = ++run->n_files;
         run->files[a->file] = (struct fate){.first_name = name, .size_min = size, .size_max = size};
@@ -407,6 +420,8 @@ static void run_random(struct run *run, uint64_t seed, enum trouble trouble)
     }
     for (; run->n_busy < N_ACTORS; run->n_busy++) {
         run->actors[run->n_busy].n_left = N_OPS;
+        if (planted == HONEST && run->n_busy != 1) /* that one takes the nodes for older ones */
+            sim_client_greet(run->actors[run->n_busy].client);
         act(&run->actors[run->n_busy].next);
     }
     await_actors(run);
@@ -422,6 +437,7 @@ static void run_batch(unsigned usual, enum trouble trouble)
     struct run run;
 
     planted = HONEST;
+    n_spliced = n_not_spliced = 0;
     for (unsigned i = 0; i < schedule_count(usual); i++) {
         uint64_t seed = schedule_first_seed(1) + i;
 
@@ -434,6 +450,7 @@ static void run_batch(unsigned usual, enum trouble trouble)
     }
     assert_true(n_renamed > 0 && n_followed > 0);
     assert_true(n_resumed > 0 || trouble != FAULTS);
+    assert_true(schedule_count(usual) == 1 || (n_spliced > 0 && n_not_spliced > 0));
 }
 
 static void perform(struct actor *a, enum action action, unsigned name, unsigned to)

@@ -495,8 +495,8 @@ static void flags_of_another_kind_are_refused(void **state)
     static const uint32_t allowed[] = {
         [MSG_PREPARE] = MSG_WANT_VALUE | MSG_RECORD_ONLY,
         [MSG_READ] = MSG_WANT_VALUE | MSG_PEEK | MSG_RECORD_ONLY | MSG_SETTLE | MSG_RESOLVE |
-                     MSG_PARENTS | MSG_LOOKUP | MSG_BOUNDED_WALK | MSG_BY_BLOCKS,
-        [MSG_LIST] = MSG_DELIMITER | MSG_NO_SKIP | MSG_BOUNDED_WALK,
+                     MSG_PARENTS | MSG_LOOKUP | MSG_BOUNDED_WALK | MSG_BY_BLOCKS | MSG_COMPRESSED,
+        [MSG_LIST] = MSG_DELIMITER | MSG_NO_SKIP | MSG_BOUNDED_WALK | MSG_WANT_VALUE | MSG_RESOLVE,
         [MSG_HELLO] = MSG_RECLAIM | MSG_FLUSH_FEED,
         [MSG_DIGEST] = 0,
         [MSG_KEYS] = 0,

@@ -61,6 +61,7 @@ static void plan_further(struct linking *l, struct span home, uint64_t group)
                                   .claim = claim_home,
                                   .publish = publish_alias,
                                   .ctx = l,
+                                  .publishes_alias = true,
                                   .timeout_ms = l->args->timeout_ms,
                                   .exempt = l->args->exempt};
     l->naming.txn = &l->txn;
@@ -87,7 +88,7 @@ static int plan(struct naming *n)
         return -ENOENT;
     if (record_is_live(&n->to.found.rec.rec))
         return -EEXIST;
-    if (span_eq(at, n->to.key))
+    if (span_eq(at, n->to.key) || (n->n_looks == 0 && l->args->has_links))
         return NAMING_READ_FROM;
     if (record_is_home(file)) {
         plan_further(l, at, file->links.group);

@@ -53,6 +53,7 @@ struct link_args {
     struct span from, to;
     uint64_t file;       /* if not 0, link this file, wherever its forwards lead from `from` */
     bool by_name;        /* with `file`: follow none, so that it must still have that name */
+    bool has_links;      /* a hint: the file has a home already */
     bool no_tokens;      /* would lose the file if it moved to `to`; cluster_link() sets this */
     uint64_t number;     /* the rdev that the file gets if it has none; 0: a random one */
     int64_t ctime_ns;    /* that it gets, as from an archive; 0: see ctime_next() */

@@ -6,13 +6,17 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <string.h>
 
 #include "common/base/minmax.h"
 #include "common/client/register/seals.h"
 #include "common/client/round/client_fence.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
+#include "common/proto/release.h"
 #include "common/proto/usage/usage.h"
+
+#define OMITTED_LEN_MIN 1024U /* fewer bytes cost next to nothing, and serve a stale replica */
 
 static struct report *report_of(struct write_op *w, unsigned node)
 {
@@ -239,14 +243,55 @@ static bool is_spare(const struct write_op *w, const struct round *r)
     return w->args.one_try || !tally_is_short(&r->tally);
 }
 
+static size_t common_prefix_len(struct value a, struct value b)
+{
+    size_t n = min_u64(a.len, b.len), i = 0;
+
+    if (n == 0 || memcmp(a.data, b.data, n) == 0)
+        return n;
+    while (a.data[i] == b.data[i])
+        i++;
+    return i;
+}
+
+/* Returns how many of the first bytes of the draft's value a majority is likely to have. */
+static size_t stored_prefix_len(const struct write_op *w)
+{
+    const struct draft *d = &w->at.draft;
+    size_t len = 0;
+
+    if (w->at.purpose != FOR_WRITE || record_is_tree(&d->rec) || d->value.len > INLINE_VALUE_MAX ||
+        w->setbacks.damage != DAMAGE_NOT_MET)
+        return 0;
+    if (w->args.donor.len > 0)
+        len = d->value.len;
+    else if (w->at.agreed)
+        len = common_prefix_len(w->at.cur_value, d->value);
+    return len >= OMITTED_LEN_MIN ? len : 0;
+}
+
+/* Leaves out of an ACCEPT what its node is likely to have. The round has the rest at hand. */
+static void abridge(const struct write_op *w, unsigned node, struct message *m)
+{
+    struct span source = w->args.donor.len > 0 ? w->args.donor : buf_span(&w->op.key);
+    unsigned release = health_get(w->op.c->opts.health, node).release;
+
+    if (write_omits_value(w) || (w->at.draft.same_value && w->at.stored_len > 0)) {
+        m->flags = MSG_SAME_VALUE;
+        m->pin = w->at.cur.rec.version;
+    } else if (w->at.stored_len > 0 && release_is_at_least(release, RELEASE(0, 11)) &&
+               layout_is_replica(w->op.layout, source, node)) {
+        m->flags = MSG_SPLICE;
+        m->source_key = source;
+        m->spliced_len = (uint32_t)w->at.stored_len;
+    }
+}
+
 static void accept_send(struct write_op *w, struct round *r, unsigned i)
 {
     struct message m = {.kind = MSG_ACCEPT, .record = w->at.draft.rec};
 
-    if (write_omits_value(w)) {
-        m.flags = MSG_SAME_VALUE;
-        m.pin = w->at.cur.rec.version;
-    }
+    abridge(w, r->legs[i].node, &m);
     if (i < w->to.n_fit) /* a hedge does not hide that a replica is down */
         report_of(w, r->legs[i].node)->state = REPORT_PENDING;
     r->legs[i].call.spare = is_spare(w, r);
@@ -321,6 +366,7 @@ void write_accept(struct write_op *w)
         return;
     }
     write_enter(w, WRITE_ACCEPTING);
+    w->at.stored_len = stored_prefix_len(w);
     r->adds_usage = adds_usage(w);
     r->credits_flat_value = w->setbacks.n_credited < CREDITED_ATTEMPTS_MAX;
     r->late_version = w->at.ballot;

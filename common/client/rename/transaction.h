@@ -34,8 +34,9 @@ struct transaction {
     uint32_t timeout_ms; /* of each write; 0: the client's */
     /* The caller is likely to write the sources next, which then clears them at no cost. */
     bool clears_late;
-    bool in_bulk; /* for the first source: see rename_args */
-    bool exempt;  /* for the target: see write_args */
+    bool publishes_alias; /* so no source's value is fetched, and no result retains a small one */
+    bool in_bulk;         /* for the first source: see rename_args */
+    bool exempt;          /* for the target: see write_args */
 };
 
 /*

@@ -297,6 +297,8 @@ struct sim_client *sim_client_start(struct sim *s, uint32_t timeout_ms);
 /* The same with client_opts.fence and seals, which must outlive the sim. */
 struct sim_client *sim_client_start_exclusive(struct sim *s, uint32_t timeout_ms,
                                               struct client_fence *fence, struct seals *seals);
+/* Sends each node a HELLO, as a real process does at its start, so that it learns their release. */
+void sim_client_greet(struct sim_client *cl);
 /* The client in a node; not among s->clients. */
 struct sim_client *sim_client_of_node(struct sim *s, unsigned node, uint32_t timeout_ms);
 #define SIM_STEPS_TO_END 100000u /* steps in which a stopped process must end */

@@ -466,6 +466,14 @@ static void probed(void *arg, struct hello_result *res)
     (void)res;
 }
 
+void sim_client_greet(struct sim_client *cl)
+{
+    struct hello_args args = {.self = MESSAGE_NODE_NONE, .timeout_ms = 400};
+
+    for (; args.node < client_layout(cl->client)->n_nodes; args.node++)
+        client_hello(cl->client, &args, probed, NULL);
+}
+
 /* Asks nodes that are down, or may be, how they are, like the prober of a real process. */
 static void on_probe(struct timer *t)
 {
