@@ -46,6 +46,11 @@ PRIVATE_ERROR(NOTHING_TO_DO, 5053);
 /* The new key would turn a symlink into a directory (inherit.h). */
 PRIVATE_ERROR(HIDES_SYMLINK, 5060);
 
+/* --- common/client/listing --- */
+
+/* A page that was asked for with list_args.is_ahead has an alias, which is not worth settling. */
+PRIVATE_ERROR(PAGE_UNCACHEABLE, 5062);
+
 /* --- common/client/move: results of steps --- */
 
 /* Another directory move is in the way, so the attempt is repeated. */

@@ -23,6 +23,7 @@ struct load {
         *dir; /* of the key, and of the prefix that is peeked or listed; or NULL */
     struct buf key;
     bool is_first_page;
+    bool may_skip_peek;  /* see read_args.via */
     uint64_t start_hash; /* of a listing's start_after */
     union {
         read_done_fn *read;
@@ -222,7 +223,7 @@ static void take_entry(const struct load *l, struct trie_node *n, size_t key_len
         return;
     }
     *copy = *e;
-    copy->key = copy->home = (struct span){0};
+    copy->key = copy->home = copy->integrity = (struct span){0};
     copy->prefix_len = 0;
     n->heard = e->version;
     node_set_entry(l->kc, n, copy);
@@ -341,7 +342,7 @@ static void on_read(void *arg, struct read_result *res)
         take_read(l, res, is_vouched);
     if (l->dir != NULL && is_vouched && res->has_child)
         take_entry(l, l->dir, l->key.len, &res->child);
-    else if (l->dir != NULL && is_vouched)
+    else if (l->dir != NULL && is_vouched && !l->may_skip_peek)
         take_page(l, &(struct list_result){0});
     if (l->dir != NULL && res->err == 0 && res->has_child)
         doubt_absence(l, &res->child);
@@ -358,6 +359,7 @@ struct op *load_key(struct keycache *kc, struct client *c, const struct read_arg
     if (l == NULL)
         return NULL;
     l->is_first_page = true;
+    l->may_skip_peek = args->via.id != 0;
     l->done.read = done;
     l->arg = arg;
     return load_started(l, client_read(c, args, on_read, l));

@@ -62,13 +62,14 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     if (err == 0)
         err = dirtimes_new(fs, &fs->dirtimes);
     fs->walks = walks_new();
+    fs->aliases = aliases_new(fs->inodes);
     fs->read_cache = read_cache_new(opts->cluster);
     fs->small_values = small_values_new();
     fs->spill = spill_new();
     fs->writeback = writeback_new(fs, &opts->writeback);
     fs->space = space_new(opts->cluster, fs->subdir, fs->policy, files_commit_sparse, fs);
-    if (fs->walks == NULL || fs->read_cache == NULL || fs->small_values == NULL ||
-        fs->spill == NULL || fs->writeback == NULL || fs->space == NULL)
+    if (fs->walks == NULL || fs->aliases == NULL || fs->read_cache == NULL ||
+        fs->small_values == NULL || fs->spill == NULL || fs->writeback == NULL || fs->space == NULL)
         err = -ENOMEM;
     if (err < 0)
         fs_free(fs);
@@ -127,6 +128,7 @@ void fs_free(struct fs *fs)
     dirtimes_free(fs->dirtimes);
     listings_free(fs->listings);
     walks_free(fs->walks);
+    aliases_free(fs->aliases);
     inode_table_free(fs->inodes);
     space_free(fs->space);
     pthread_mutex_destroy(&fs->open_lock);

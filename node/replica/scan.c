@@ -108,10 +108,11 @@ static int walk_end(struct replica *r, struct store_iter *it)
 /*
  * Fills in the entry of the key under the iterator, from which it borrows. The record of a newer
  * program is not damaged, but is listed alike: as one of which this node can say nothing.
- * record_only: a live record will do, even if its value is damaged.
+ * record_only: a live record will do, even if its value is damaged. Returns the record that the
+ * entry describes, which borrows likewise; {0} if none.
  */
-static void entry_here(struct replica *r, struct store_iter *it, bool record_only,
-                       struct entry *out)
+static struct record entry_here(struct replica *r, struct store_iter *it, bool record_only,
+                                struct entry *out)
 {
     struct store *s = r->opts.store;
     struct span key = s->ops->iter_key(it);
@@ -120,12 +121,17 @@ static void entry_here(struct replica *r, struct store_iter *it, bool record_onl
 
     if (err == -EBADMSG)
         present_damaged(r, key, BALLOT_NONE);
-    if (err == 0 && record_only && record_reach(&rec) != SIZE_MAX)
-        rec = record_as_stand_in(&rec); /* so that a READ decides who may see it */
-    if (err < 0 || (damage_has(r->damage, key) && !(record_only && record_is_live(&rec))))
+    if (err < 0 || (damage_has(r->damage, key) && !(record_only && record_is_live(&rec)))) {
         entry_of_damage(out, key);
-    else
+        return (struct record){0};
+    }
+    if (record_only && record_reach(&rec) != SIZE_MAX) {
+        rec = record_as_stand_in(&rec); /* so that a READ decides who may see it */
         entry_of_record(out, key, &rec);
+        return (struct record){0};
+    }
+    entry_of_record(out, key, &rec);
+    return rec;
 }
 
 /* Moves on if the key under the iterator is left over or, with `dead`, in a dead range. */
@@ -194,7 +200,7 @@ static int walk_group(struct replica_request *rq, struct store_iter *it, struct 
         }
         if (err == 0 && skip_unlisted(r, it, true))
             continue;
-        entry_here(r, it, true, &here);
+        (void)entry_here(r, it, true, &here);
         live = here.flags == 0 || here.flags == ENTRY_INTENT;
         if (err == 0 && (!any || live || (here.flags == ENTRY_DAMAGED && !damaged)))
             err = keep_entry(&here, own, e);
@@ -243,11 +249,16 @@ static int list_step(struct replica_request *rq, struct store_iter *it, struct b
     struct store *s = rq->r->opts.store;
     struct span key = s->ops->iter_key(it);
     size_t group = group_len(&rq->m, key);
+    struct record rec;
     struct entry e;
 
     if (group > 0)
         return list_group(rq, it, span_head(key, group), entries);
-    entry_here(rq->r, it, true, &e);
+    rec = entry_here(rq->r, it, true, &e);
+    if (rq->m.flags & MSG_WANT_VALUE)
+        entry_identify_value(&e, &rec);
+    if ((rq->m.flags & MSG_RESOLVE) && (rq->scope == NULL || scope_allows_record(rq->scope, &rec)))
+        entry_name_home(&e, &rec);
     entry_encode(entries, &e);
     s->ops->iter_next(it);
     return 0;
@@ -313,7 +324,7 @@ static void keys_step(struct replica *r, struct store_iter *it, const struct mes
     struct entry e;
 
     if (is_wanted(r, m, s->ops->iter_key(it))) {
-        entry_here(r, it, false, &e);
+        (void)entry_here(r, it, false, &e);
         entry_encode(entries, &e);
         (*n_entries)++;
     }

@@ -206,8 +206,10 @@ static bool accept_is_wrong(const struct model *k, const struct message *m, stru
         return true;
     if (keep && (m->record.flags & RECORD_TOMBSTONE))
         return true;
-    if (value.len != (keep ? 0 : m->record.size))
+    if (value.len != (keep ? 0 : m->record.size - m->spliced_len))
         return true;
+    if (m->flags & MSG_SPLICE) /* wrong bytes look like a source that differs */
+        return false;
     /* The bytes of a large value are not even looked at if the answer is clear before. */
     if (value.len > INLINE_VALUE_MAX && judge(k, m->record.version, is_restore(m), &top) != 0)
         return false;
@@ -309,23 +311,38 @@ static void model_store(struct model *k, const struct message *m, struct span va
     }
 }
 
+/* Makes the value that an ACCEPT stands for. False: its source lacks the spliced bytes. */
+static bool model_splice(struct world *w, const struct message *m, struct span rest,
+                         struct buf *out)
+{
+    const struct model *source = m->flags & MSG_SPLICE ? model_of(w, m->source_key) : NULL;
+
+    if (source != NULL && source->value.len >= m->spliced_len)
+        buf_add(out, source->value.data, m->spliced_len);
+    buf_add_span(out, rest);
+    return !(m->flags & MSG_SPLICE) ||
+           (out->len == m->record.size && record_verify(&m->record, 0, buf_span(out)) == 0);
+}
+
 static void claim_accept(struct world *w, struct model *k, const struct message *m,
-                         struct span value, const struct got *got)
+                         struct span rest, const struct got *got)
 {
     struct ballot b = m->record.version, top;
     unsigned verdict = judge(k, b, is_restore(m), &top);
+    struct buf value = {0};
 
     if (verdict != 0) {
         CLAIM(got->a.kind == verdict);
         CLAIM(verdict != ANS_REFUSE || ballot_cmp(got->a.ballot, top) == 0);
-    } else if ((m->flags & MSG_SAME_VALUE) && !same_value(k, m)) {
+    } else if (m->flags & MSG_SAME_VALUE ? !same_value(k, m) : !model_splice(w, m, rest, &value)) {
         CLAIM(got->a.kind == ANS_NEED_VALUE);
     } else {
         CLAIM(got->a.kind == ANS_ACCEPTED);
-        model_store(k, m, value);
+        model_store(k, m, buf_span(&value));
         k->promised = ballot_max(k->promised, b);
         w->floor = b.counter > w->floor ? b.counter : w->floor;
     }
+    buf_fini(&value);
 }
 
 static void claim_read(struct world *w, struct model *k, const struct message *m,
@@ -417,6 +434,10 @@ static void claim_list(struct world *w, const struct message *m, const struct go
         if (e.prefix_len == 0)
             CLAIM(ballot_cmp(e.version, w->models[i].rec.version) == 0 &&
                   e.size == w->models[i].rec.size);
+        if (e.prefix_len == 0 && e.flags == 0 && (m->flags & MSG_WANT_VALUE))
+            CLAIM(e.has_value_id && e.value_id == record_value_id(&w->models[i].rec));
+        else
+            CLAIM(!e.has_value_id);
     }
     CLAIM(n == got->a.n_entries && !next_entry(&c, &e));
     CLAIM(got->a.more || !more);

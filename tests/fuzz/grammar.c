@@ -16,8 +16,8 @@ static const struct {
 } requests[] = {
     {MSG_READ, MSG_WANT_VALUE | MSG_PEEK | MSG_PROMISE, KEY_ONE},
     {MSG_PREPARE, MSG_WANT_VALUE, KEY_ONE},
-    {MSG_ACCEPT, MSG_SAME_VALUE | MSG_RESTORE, KEY_ONE},
-    {MSG_LIST, MSG_DELIMITER | MSG_NO_SKIP, KEY_PREFIX},
+    {MSG_ACCEPT, MSG_SAME_VALUE | MSG_RESTORE | MSG_SPLICE, KEY_ONE},
+    {MSG_LIST, MSG_DELIMITER | MSG_NO_SKIP | MSG_WANT_VALUE | MSG_RESOLVE, KEY_PREFIX},
     {MSG_HELLO, 0, KEY_NONE},
     {MSG_DIGEST, 0, KEY_NONE},
     {MSG_KEYS, 0, KEY_NONE},
@@ -261,6 +261,21 @@ static void add_block_fields(struct input *in, struct made *made, struct message
     }
 }
 
+/* Leaves the first bytes out of a small value, or drops the flag. */
+static void pick_splice(struct input *in, struct made *made, struct message *m)
+{
+    size_t len = made->value.len;
+
+    if ((m->flags & MSG_SAME_VALUE) || len == 0 || len > INLINE_VALUE_MAX) {
+        m->flags &= ~(uint32_t)MSG_SPLICE;
+        return;
+    }
+    m->source_key = pick_key(in);
+    m->spliced_len = (uint32_t)(len - pick_number(in) % len);
+    made->value.len -= m->spliced_len;
+    memmove(made->value.data, made->value.data + m->spliced_len, made->value.len);
+}
+
 void grammar_request(struct input *in, uint64_t ring, struct made *made, struct message *out)
 {
     unsigned kind = input_pick(in, N_ELEMENTS(requests)), how = input_u8(in);
@@ -269,7 +284,7 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
     m.flags = input_u8(in);
     m.format = FORMAT_NEWEST;
     m.cluster = m.flags >> 7 ? GRAMMAR_CLUSTER + (m.flags >> 6 & 1) : 0;
-    m.flags |= how & 128 ? MSG_PROMISE | MSG_DROPS | MSG_FROM : 0;
+    m.flags |= how & 128 ? MSG_PROMISE | MSG_DROPS | MSG_FROM | MSG_SPLICE | MSG_RESOLVE : 0;
     m.flags &= requests[kind].flags;
     m.key = pick_key_of(in, requests[kind].key);
     m.ballot = grammar_ballot(in);
@@ -304,6 +319,8 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
     if (m.kind == MSG_TURN)
         m.turn = (struct turn_request){how % (TURN_EXTEND + 1), m.node, m.limit, how};
     add_block_fields(in, made, &m);
+    if (m.flags & MSG_SPLICE)
+        pick_splice(in, made, &m);
     if ((m.flags & MSG_SAME_VALUE) && ballot_is_none(m.pin))
         m.pin = grammar_ballot(in);
     *out = m;
@@ -326,6 +343,16 @@ static void pick_entry(struct input *in, struct entry *out)
     if (what & 16)
         e.rdev = input_u64(in);
     e.generation = what >> 6;
+    if ((what & 24) == 24) {
+        e.has_value_id = true;
+        e.value_id = e.rdev;
+        e.integrity = e.key;
+    }
+    if ((what & 28) == 16 && e.rdev != 0) {
+        e.flags = ENTRY_INTENT;
+        e.group = e.link_id = e.rdev;
+        e.home = grammar_key(e.rdev % GRAMMAR_KEYS);
+    }
     if (what & 32)
         entry_of_damage(&e, e.key);
     *out = e;

@@ -23,6 +23,7 @@
 #define N_ACTORS 4u
 #define N_OPS 14u /* of each actor */
 #define LARGE INLINE_VALUE_MAX
+#define MEDIUM 2000U /* enough to be spliced */
 #define TOMBSTONE_AGE_US 10000000ull
 #define SCRUB_US 500000ull
 
@@ -89,6 +90,9 @@ struct actor {
     struct ns_op *op;
     struct ns_seen seen;         /* by the last edit */
     unsigned open_file, open_by; /* the last file with a number that it has read, and its name */
+    struct alias via;            /* the last alias that it has read, under the name via_name */
+    unsigned via_name;
+    char via_home[64];
     struct write_args write;
     struct write_resume resume;
     struct rename_args rename;
@@ -139,7 +143,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
         return -ENOENT;
     a->seen = seen_in(cur);
     if (op->kind == NS_CREATE) {
-        size = op->file % 7 == 0 ? LARGE : 1;
+        size = op->file % 7 == 0 ? LARGE : op->file % 2 == 1 ? MEDIUM : 1;
         next->rec =
             (struct record){.uid = op->file, .gid = (uint32_t)size, .rdev = number_of(op->file)};
     }
@@ -205,17 +209,31 @@ static void on_written(void *arg, struct write_result *res)
     end_action(a, res->err, res->certain);
 }
 
+/* The hint is given whatever has happened to the name since. It is for small reads only. */
+static bool reads_via(const struct actor *a)
+{
+    return a->via.id != 0 && a->op->name == a->via_name;
+}
+
 static void on_read(void *arg, struct read_result *res)
 {
     struct actor *a = arg;
     const struct record *rec = &res->rec.rec;
     bool found = res->err == 0 && record_is_live(rec);
+    bool is_cut = reads_via(a) && res->value.len == INLINE_VALUE_MAX && rec->size > res->value.len;
 
     if (found) {
         a->op->seen = seen_in(rec);
-        require(a->run, res->value.len == rec->size, "a value is not that of its record");
-        require(a->run, rec->size == 0 || res->value.data[rec->size - 1] == 'x', "wrong bytes");
+        require(a->run, res->value.len == rec->size || is_cut, "a value is not that of its record");
+        require(a->run, rec->size == 0 || is_cut || res->value.data[rec->size - 1] == 'x',
+                "wrong bytes");
         require(a->run, rec->rdev != 0 || record_n_links(rec) == 1, "a linked file has no number");
+    }
+    if (found && res->link_id != 0) {
+        assert_true(res->home.len <= sizeof(a->via_home));
+        a->via = read_result_alias(res);
+        a->via.home.data = memcpy(a->via_home, res->home.data, res->home.len);
+        a->via_name = a->op->name;
     }
     if (found && rec->rdev == rec->uid) {
         a->open_file = rec->uid;
@@ -246,6 +264,10 @@ static struct op *start_op(struct actor *a)
         a->write.file = op->file;
         a->write.resume = &a->resume;
         a->write.appends = true;
+    }
+    if (reads_via(a)) {
+        read.via = a->via;
+        read.length = INLINE_VALUE_MAX;
     }
     if (op->kind == NS_READ)
         return client_read(c, &read, on_read, a);
@@ -384,6 +406,8 @@ static unsigned read_names(struct run *run)
     unsigned n = 0;
 
     a->client = sim_client_start(run->sim, 20000);
+    sim_client_greet(a->client); /* so that the nodes' pages name the homes */
+    sim_run(run->sim, 10000);
     assert_non_null(client_list(a->client->client, &all, on_listed, &listing));
     while (!listing.done)
         sim_step(run->sim);
@@ -497,6 +521,8 @@ static void run_random(struct run *run, uint64_t seed, enum trouble trouble)
     }
     for (; run->n_busy < N_ACTORS; run->n_busy++) {
         run->actors[run->n_busy].n_left = N_OPS;
+        if (planted == HONEST && run->n_busy != 1) /* that one takes the nodes for older ones */
+            sim_client_greet(run->actors[run->n_busy].client);
         act(&run->actors[run->n_busy].next);
     }
     await_actors(run);

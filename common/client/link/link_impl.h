@@ -2,6 +2,7 @@
  * link_impl.h - the client's side of hard links (docs/internals/names.md, Hard links).
  *
  *   read_alias.c    a READ that meets an alias
+ *   read_via.c      a READ that begins at the home of an alias which it expects
  *   write_chase.c   a WRITE that meets an alias or a forward, or deletes a name of a linked file
  *   write_resume.c  a WRITE that continues an earlier one, wherever its file has moved
  *   naming.c        the job that changes names, by the plans of link.c and rename.c
@@ -92,11 +93,20 @@ struct op *dangling_remove(struct client *c, struct span key, struct dangling *d
  */
 bool dangling_remove_soon(struct client *c, struct span key, const struct dangling *d);
 
-/* --- read_alias.c: register_hooks ------------------------------------------------------------- */
+/* --- read_alias.c ----------------------------------------------------------------------------- */
 
+/* Returns the arguments with which a read goes on at the alias's home. They borrow from both. */
+struct read_args read_args_of_home(const struct read_args *of_name, const struct alias *alias);
+/* register_hooks: */
 bool read_seek_home(struct read_op *rd);
 bool read_follow_alias(struct read_op *rd);
 bool read_ask_to_reclaim(struct read_op *rd);
+
+/* --- read_via.c ------------------------------------------------------------------------------- */
+
+bool read_may_go_via(const struct client *c, const struct read_args *args);
+/* As client_read(), for arguments that pass that test. */
+struct op *read_via(struct client *c, const struct read_args *args, read_done_fn *done, void *arg);
 
 /* --- write_chase.c, write_resume.c ------------------------------------------------------------ */
 

@@ -21,12 +21,15 @@ struct list_args {
     bool as_keys;              /* as in read_args */
     /* Asks only whether the prefix is a directory, even while its last file is being removed. */
     bool probes;
-    bool accepts_cached; /* a mount's key cache may answer, even without write-behind */
+    bool identifies_values; /* keys get entry_identify_value(), as far as the nodes support it */
+    bool accepts_cached;    /* a mount's key cache may answer, even without write-behind */
     /*
      * Takes the newest that the responding nodes have, be that one node. Names may be missing or
      * deleted, and attributes outdated or absent, so the result must not be cached or acted on.
      */
     bool without_quorum;
+    /* The page is wanted only for a cache, so one with an alias is PAGE_UNCACHEABLE. */
+    bool is_ahead;
     /* Lists nothing. `more` tells whether there is any record, even a tombstone. */
     bool seeks_any_record;
 };

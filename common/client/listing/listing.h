@@ -23,6 +23,7 @@ struct item {
     struct ballot version; /* ... in this version */
     bool damaged;     /* too many replicas find it damaged for a READ to settle it now */
     struct buf bytes; /* ITEM_SHOW: the encoded entry; else the key or prefix */
+    struct alias via; /* of a doubtful key, as a majority lists it; borrows from the round */
     struct op *sub;   /* settles it, while under way */
 };
 
@@ -42,6 +43,7 @@ struct list_op {
     uint64_t pause_us; /* no page is asked for after this; UINT64_MAX: args.may_pause is not set */
     bool delimiter;
     bool marker_first, as_keys, probes, without_quorum, seeks_any_record; /* see list_args */
+    bool identifies_values, is_ahead;                                     /* likewise */
     const struct scope *scope;
     unsigned limit;
     unsigned ask; /* how many names to ask for at a time */
