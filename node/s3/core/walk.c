@@ -81,6 +81,12 @@ static size_t group_len(const struct walk *w, const struct entry *e)
     return at != NULL ? (size_t)(at - e->key.data) + delimiter.len : 0;
 }
 
+/* An entry identifies no value if it comes from 0.10.0, or its attribute is too long. */
+static bool needs_read(const struct entry *e)
+{
+    return !e->has_value_id && (e->size > 0 || !e->no_xattrs) && !(e->flags & ENTRY_DAMAGED);
+}
+
 static void add_entry(struct s3_request *rq, const struct entry *e)
 {
     struct walk *w = rq->walk;
@@ -90,7 +96,7 @@ static void add_entry(struct s3_request *rq, const struct entry *e)
         .kind = grouped > 0 ? ITEM_PREFIX : ITEM_KEY,
         .name_at = w->names.len,
         .name_len = name.len,
-        .needs_read = grouped == 0 && (e->size > 0 || !e->no_xattrs) && !(e->flags & ENTRY_DAMAGED),
+        .needs_read = grouped == 0 && needs_read(e),
         .size = e->size,
         .mtime_ns = e->mtime_ns,
     };
@@ -101,7 +107,7 @@ static void add_entry(struct s3_request *rq, const struct entry *e)
     w->truncated = w->n == w->opts.limit || w->names.len > LIST_LEN_MAX;
     if (w->truncated)
         return;
-    record_etag(&(struct record){.size = e->size}, item.etag); /* unless it is read */
+    integrity_of_entry(e, &item.integrity, item.etag); /* unless it is read */
     buf_add(&w->list, &item, sizeof(item));
     buf_add_span(&w->names, name);
     buf_set(&w->last, name);
@@ -140,6 +146,7 @@ static void list_more(struct s3_request *rq)
         .prefix = buf_span(&w->prefix),
         .start_after = buf_span(&w->position),
         .delimiter = nodes_group(w),
+        .identifies_values = w->opts.reads_integrity,
         .limit = (uint32_t)min_u64(limit, LIST_LIMIT_MAX),
     };
 

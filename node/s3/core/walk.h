@@ -14,7 +14,7 @@ struct walk_opts {
     uint64_t limit;
     /* Whether to list a key or common prefix, given in full. NULL: all. */
     bool (*keeps)(const struct s3_request *rq, const struct entry *e, struct span name);
-    bool reads_integrity; /* costs a read of each key, except an empty one without attributes */
+    bool reads_integrity; /* costs a read of each key whose entry does not have it */
 };
 
 enum item_kind { ITEM_KEY, ITEM_PREFIX, ITEM_DELETED_SINCE };

@@ -30,26 +30,31 @@ static bool take_digest(struct cursor *c, struct digest *out)
     return true;
 }
 
-bool integrity_of_record(const struct record *rec, struct integrity *out)
+static bool decode(struct span bytes, uint64_t value_id, struct integrity *out)
 {
-    struct span bytes;
-    struct cursor c;
+    struct cursor c = cursor_of(bytes);
     struct integrity attr = {0};
 
     *out = attr;
-    if (!record_is_live(rec) || !xattr_find(rec->attrs, INTEGRITY_ATTR, &bytes))
-        return false;
-    c = cursor_of(bytes);
     if (!take_digest(&c, &attr.md5) || !take_digest(&c, &attr.checksum))
         return false;
     attr.composite = cursor_u8(&c) != 0;
     attr.n_parts = cursor_u16(&c);
     attr.upload = cursor_u64(&c);
     attr.mtime_ns = (int64_t)cursor_u64(&c);
-    if (cursor_u64(&c) != record_value_id(rec) || c.err < 0)
+    if (cursor_u64(&c) != value_id || c.err < 0)
         return false;
     *out = attr;
     return true;
+}
+
+bool integrity_of_record(const struct record *rec, struct integrity *out)
+{
+    struct span bytes = {0};
+
+    if (record_is_live(rec))
+        (void)xattr_find(rec->attrs, INTEGRITY_ATTR, &bytes);
+    return decode(bytes, record_value_id(rec), out);
 }
 
 uint8_t *integrity_add(struct buf *attrs, const struct integrity *attr, int64_t mtime_ns)
@@ -70,13 +75,14 @@ uint8_t *integrity_add(struct buf *attrs, const struct integrity *attr, int64_t 
     return err < 0 ? NULL : attrs->data + attrs->len - sizeof(uint64_t);
 }
 
-void integrity_etag(const struct integrity *attr, const struct record *rec, char out[ETAG_SIZE])
+static void etag_of(const struct integrity *attr, uint64_t value_id, uint64_t size,
+                    char out[ETAG_SIZE])
 {
     char text[2 * DIGEST_LEN_MAX + 1];
 
     if (attr->md5.algorithm != ALGORITHM_MD5) {
         (void)snprintf(out, ETAG_SIZE, "\"%016" PRIx64 "%016" PRIx64 "-1\"",
-                       rec->size > 0 ? record_value_id(rec) : 0, rec->size);
+                       size > 0 ? value_id : 0, size);
         return;
     }
     text_hex(digest_span(&attr->md5), text);
@@ -84,6 +90,17 @@ void integrity_etag(const struct integrity *attr, const struct record *rec, char
         (void)snprintf(out, ETAG_SIZE, "\"%.32s-%u\"", text, attr->n_parts);
     else
         (void)snprintf(out, ETAG_SIZE, "\"%.32s\"", text);
+}
+
+void integrity_etag(const struct integrity *attr, const struct record *rec, char out[ETAG_SIZE])
+{
+    etag_of(attr, record_value_id(rec), rec->size, out);
+}
+
+void integrity_of_entry(const struct entry *e, struct integrity *out, char etag[ETAG_SIZE])
+{
+    (void)decode(e->integrity, e->value_id, out);
+    etag_of(out, e->value_id, e->size, etag);
 }
 
 void record_etag(const struct record *rec, char out[ETAG_SIZE])

@@ -8,6 +8,7 @@
 #define KVFS_NODE_S3_PROTOCOL_INTEGRITY_H
 
 #include "common/proto/attrs/overwrite.h"
+#include "common/proto/message.h"
 #include "node/http/response.h"
 #include "node/s3/protocol/digest.h"
 
@@ -36,6 +37,8 @@ uint8_t *integrity_add(struct buf *attrs, const struct integrity *attr, int64_t 
  */
 void integrity_etag(const struct integrity *attr, const struct record *rec, char out[ETAG_SIZE]);
 void record_etag(const struct record *rec, char out[ETAG_SIZE]);
+/* Finds both for a listed key. Without has_value_id they are right only for a bare, empty one. */
+void integrity_of_entry(const struct entry *e, struct integrity *out, char etag[ETAG_SIZE]);
 /* Appends the checksum in base64, and "-N" if it is composite. */
 void integrity_checksum_text(const struct integrity *attr, struct buf *out);
 const char *integrity_checksum_type(const struct integrity *attr);
