@@ -14,6 +14,7 @@
 #include "common/base/hash_table.h"
 #include "common/base/list.h"
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "common/proto/key_class.h"
 
 #define CLIENTS_MAX 768U
@@ -172,12 +173,11 @@ static struct client_row *use_client(struct traffic *t, const struct actor *acto
 static void count_dir(struct traffic *t, struct watched_prefix *w, uint64_t client, struct span key,
                       struct traffic_counts counts)
 {
-    struct span name = span_of(key.len > 0 ? key.data + w->prefix.len : NULL, 0);
+    struct span rest = text_from(key, w->prefix.len), name = span_of(rest.data, 0);
     struct dir_row *d;
 
-    for (size_t i = 0, n = 0; i < min_u64(key.len - w->prefix.len, DIR_LEN_MAX) && n < DIR_LEVELS;
-         i++) {
-        if (name.data[i] == '/') {
+    for (size_t i = 0, n = 0; i < rest.len && i < DIR_LEN_MAX && n < DIR_LEVELS; i++) {
+        if (rest.data[i] == '/') {
             name.len = i + 1;
             n++;
         }

@@ -67,7 +67,8 @@ function render({ runs, nodes, logs_begin: begin, lost_entries: lost }) {
   const reach = begin ? `last day; the logs begin ${format.date(begin)}` : "not logged";
   update(byId("clients-note"), gap || "");
   update(byId("clients"), ...clientsOf(nodes).map(clientRow));
-  update(byId("deletions-note"), [reach, gap, lost > 0 && "incomplete"].filter(Boolean).join(" · "));
+  const notes = [reach, gap, lost > 0 && "incomplete"];
+  update(byId("deletions-note"), notes.filter(Boolean).join(" · "));
   update(byId("deletions"), ...runs.map(runRow));
   byId("clients-card").hidden = byId("deletions-card").hidden = false;
 }

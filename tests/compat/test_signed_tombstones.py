@@ -34,7 +34,7 @@ def test_old_nodes_and_mounts_accept_them(cluster, make_mount):
     def logged():
         done = kvctl(cluster, "--json", "deletions", "--list", code=5)
         assert b"node-2 has seen is missing: its release is too old" in done.stderr
-        return {event["key"]: (event["kind"], event["uid"], event["pid"]) for event in json.loads(done.stdout)["events"]}
+        return {e["key"]: (e["kind"], e["uid"], e["pid"]) for e in json.loads(done.stdout)["events"]}
 
     soon(logged, {"by-mount": ("mount", 1234, os.getpid()), "by-http": ("mount", 1234, os.getpid()),
                   "by-old": ("unnamed", None, None)})

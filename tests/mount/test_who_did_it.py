@@ -131,7 +131,8 @@ def test_the_restore_tells_of_keys_that_are_newer_than_the_snapshot(cluster, mou
     done = kvctl(cluster, "snapshot", "restore", "s", "--deleted-by", found["run"], code=5)
     assert b"the snapshot does not have: 1" in done.stderr
     assert cluster.http("GET", "/kv/old").body == b"old"
-    assert b"no such run" in kvctl(cluster, "snapshot", "restore", "s", "--deleted-by", "0" * 12 + "-1-1", code=1).stderr
+    done = kvctl(cluster, "snapshot", "restore", "s", "--deleted-by", "0" * 12 + "-1-1", code=1)
+    assert b"no such run" in done.stderr
 
 
 @pytest.mark.parametrize("options", [(), ("writebehind",)])
