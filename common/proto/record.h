@@ -26,6 +26,9 @@ enum attr_kind {
     ATTR_XATTR = 2,        /* name: with its namespace ("user.x"); value: any bytes */
 };
 
+/* Hidden; from S3. Ends with the record_value_id() that it describes, unless it is empty. */
+#define INTEGRITY_ATTR "kvfs.s3"
+
 /* The numbers are stored. */
 enum link_role {
     LINK_NONE,          /* the file has this one name */

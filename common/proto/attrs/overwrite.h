@@ -5,9 +5,7 @@
 #include "common/proto/attrs/attr_list.h"
 
 #define CAPABILITY_ATTR "security.capability" /* goes with any change of contents or owner */
-/* Hidden; from S3. Ends with the record_value_id() that it describes, unless it is empty. */
-#define INTEGRITY_ATTR "kvfs.s3"
-#define PARTS_ATTR "kvfs.s3.parts" /* hidden; the parts of a multipart upload */
+#define PARTS_ATTR "kvfs.s3.parts"            /* hidden; the parts of a multipart upload */
 #define ENCODING_ATTR "user.Content-Encoding"
 
 /*
