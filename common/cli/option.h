@@ -38,13 +38,12 @@ struct cli_arg {
 
 /* An array of options ends with one that has neither a name nor a letter. */
 struct cli_option {
-    const char *name;         /* without the dashes; NULL: it has only a letter */
-    char letter;              /* its short form, or 0 */
-    const char *value;        /* a placeholder, or the choices as in "a|b"; NULL: it takes none */
-    bool is_value_optional;   /* CLI_LISTED only */
-    const char *also;         /* CLI_LISTED only: its other names, separated by spaces */
-    const char *operands;     /* the operands that it calls for; only shown */
-    const char *abbreviation; /* one that a newer option would have made ambiguous */
+    const char *name;       /* without the dashes; NULL: it has only a letter */
+    char letter;            /* its short form, or 0 */
+    const char *value;      /* a placeholder, or the choices as in "a|b"; NULL: it takes none */
+    bool is_value_optional; /* CLI_LISTED only */
+    const char *also;       /* CLI_LISTED only: its other names, separated by spaces */
+    const char *operands;   /* the operands that it calls for; only shown */
 
     enum cli_visibility visibility;
     const char *help;

@@ -34,9 +34,6 @@ void cli_parser_init(struct cli_parser *p, const struct cli_section *table, enum
             p->options[n++] = o;
             if (o->name != NULL)
                 *name++ = (struct option){o->name, has_arg, NULL, code};
-            if (o->abbreviation != NULL)
-                *name++ = (struct option){o->abbreviation, has_arg, NULL, code};
-            assert(name <= p->names + CLI_OPTIONS_MAX);
             if (o->letter != 0)
                 *letter++ = o->letter;
             if (o->letter != 0 && o->value != NULL)
