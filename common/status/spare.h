@@ -20,7 +20,12 @@ bool spare_find_unequal(const struct layout *l, const struct node_report *report
 /*
  * A write under way makes two digests differ just as a missed write does, but not for long. This
  * compares n surveys, the oldest first, and sets the trends in the last. Returns true if a repeat
- * of the survey could show more.
+ * of the survey could show more. If a group's two digests
+ *
+ *   agree at least once     both nodes have all that either had at the first survey;
+ *   keep one difference     one node has missed a write;
+ *   keep changing it        the group is written all the time. Both nodes must then be complete,
+ *                           with no key behind or missing: evidence as old as their comparison.
  */
 bool spare_find_trends(struct survey *surveys, unsigned n);
 

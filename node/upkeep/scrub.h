@@ -1,6 +1,10 @@
 /*
  * scrub.h - the task that walks over this node's store: once to count the digests, and then again
  * and again, slowly, to verify what nobody reads. A restart resumes the pass under way.
+ *
+ * Snapshots sort before the live keys, so a pass covers only those that existed at its start. Keys
+ * with rising names may arrive faster than it reads. So once it has read more than the store holds,
+ * it speeds up by the cube of that ratio, and all further pauses add up to half a period.
  */
 #ifndef KVFS_NODE_UPKEEP_SCRUB_H
 #define KVFS_NODE_UPKEEP_SCRUB_H
