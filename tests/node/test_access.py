@@ -103,7 +103,8 @@ NODE_REQUESTS = [
 READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "RECORD_ONLY"), ("READ", "SETTLE"),
          ("READ", "RESOLVE"), ("READ", "PROMISE"), ("READ", "LOOKUP"), ("LIST", "ROSTER"),
          ("LIST", None), ("LIST", "DELIMITER"), ("LIST", "BOUNDED_WALK"),
-         ("READ", "CONDITIONAL"), ("LIST", "NO_SKIP"), ("FETCH", None), ("FETCH", "EXCERPTS"), ("HOLD", None)]
+         ("READ", "CONDITIONAL"), ("LIST", "NO_SKIP"), ("FETCH", None), ("FETCH", "EXCERPTS"), ("HOLD", None),
+         ("READ", "BY_BLOCKS"), ("READ", "COMPRESSED"), ("FETCH", "COMPRESSED")]
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
           ("PREPARE", {"flag": "GRACE"}), ("READ", {"flag": "PARENTS"}), ("STAGE", {"value": b"x"}),
           ("ACCEPT", {"flag": "EXEMPT"}), ("TURN", {}), ("ACCEPT", {"flag": "FOR_ACCESS"}),
@@ -120,6 +121,9 @@ MESSAGES = [
     ("STAGE", b"team/m", {"flag": "RESTORE", "value": b"x"}, ADMINS),
     ("STAGE", b"team/m", {"flag": "FIRST", "value": b"x"}, TEAM_WRITERS),
     *(("STAGE", key, {"flag": "FROM", "node": 1, "source": source, "value": b"absent"}, who)
+      for key, source, who in [(b"team/m", b"team/a", TEAM_WRITERS), (b"team/m", b"other", WRITERS),
+                               (b"other", b"team/a", WRITERS), (b"team/m", TABLE, ADMINS)]),
+    *(("ACCEPT", key, {"flag": "SPLICE", "source": source, "value": b"xy"}, who)
       for key, source, who in [(b"team/m", b"team/a", TEAM_WRITERS), (b"team/m", b"other", WRITERS),
                                (b"other", b"team/a", WRITERS), (b"team/m", TABLE, ADMINS)]),
     ("ACCEPT", b"team/m", {"notes": wire.note("intent", b"team/n")}, TEAM_WRITERS),

@@ -2,6 +2,7 @@
 import contextlib
 import http.client
 import os
+import random
 import re
 import signal
 import sys
@@ -25,7 +26,8 @@ def name_of(i):
 
 
 def value_of(i):
-    return (b"%d;" % i * (SIZE // 2))[:SIZE]
+    """Incompressible, so that it takes its size on the disk."""
+    return random.Random(i).randbytes(SIZE)
 
 
 def fill(path):

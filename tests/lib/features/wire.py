@@ -12,6 +12,7 @@ _header = (ROOT / "common/proto/message.h").read_text()
 KINDS = re.findall(r"^ +MSG_(\w+)", re.search(r"enum message_kind {.*?};", _header, re.S)[0], re.M)
 FLAGS = {name: int(bit) << int(shift or 0)
          for name, bit, shift in re.findall(r"^ +MSG_(\w+) = (\d+)(?: << (\d+))?", _header, re.M) if name not in KINDS}
+FLAGS |= {name: 1 << int(shift) for name, shift in re.findall(r"#define MSG_(\w+) \(UINT32_C\(1\) << (\d+)\)", _header)}
 NONE = 0xFFFFFFFF
 
 
@@ -69,7 +70,8 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
             form=3, links=b"", counter=None, question=0, rdev=0, source=b"", length=0):
     """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE. length: of a READ.
 
-    With the flag FROM, that block is pulled from `node`, as one of the key `source`."""
+    With the flag FROM, that block is pulled from `node`, as one of the key `source`. With SPLICE, the value's first
+    byte is taken from that key."""
     counter = counter or int((time.time() + ahead_s) * 1e6)
     ballot = struct.pack("<IQQ", 0, counter, 7)
     has_blocks = kind == "STAGE" or flag == "DELTAS"
@@ -100,6 +102,8 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
     }[kind]
     if flag == "FROM":
         fields, body = struct.pack("<II", 0, node) + sized(source, "H") + sized(block_ref(value)), b""
+    if flag == "SPLICE":
+        flag_fields, body = sized(source, "H") + struct.pack("<I", 1), value[1:]
     head = struct.pack("<QIBIQIQ", cluster, 0, KINDS.index(kind) + 1, FLAGS[flag] if flag else 0, ring, 30000, 0)
     head += sized(key, "H") + fields + flag_fields
     head = b"KVM" + bytes([3 + 16 * form]) + struct.pack("<I", len(head) + 16) + head
