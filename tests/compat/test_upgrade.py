@@ -84,8 +84,9 @@ def test_ranges_are_read_through_and_from_both_versions(make_cluster, release):
 @with_previous_release
 def test_going_back_after_a_clean_stop(make_cluster, release):
     """The values fill several write buffers."""
-    c = make_cluster(mixed.Mixed, old_build=release.build(), start=False)
+    c = make_cluster(mixed.Mixed, old_build=release.build())
     values = {f"/kv/{i}": i.to_bytes(4, "big") * 3000 for i in range(2000)}
+    assert c.stop() == [0] * c.n
     c.upgraded.update(c.nodes())
     c.start()
     c.http("PUT", "/kv/first", b"")
