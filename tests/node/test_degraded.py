@@ -23,7 +23,7 @@ with Claims() as t:
     with t.claim("one full disk fails no listing and no GET"):
         need_root()
         with OneSmallDisk(base_port=BASE) as c:
-            value = b"v" * (1 << 20)
+            value = os.urandom(1 << 20)
             for k in range(30):
                 eq(c.http("PUT", f"/kv/k{k}", value, node=2).status, 201)
             assert c.replica(1, "k29")[0] != 200, "the disk is not full"
