@@ -29,10 +29,24 @@ static void the_intents_of_a_killed_move_keep_their_age(void **state)
     outcomes_free(o);
 }
 
+static void a_recent_unlink_is_known_whatever_ids_follow(void **state)
+{
+    struct outcomes *o = outcomes_new();
+
+    (void)state;
+    for (uint32_t pid = 1; pid <= 3000; pid++)
+        outcomes_add_unlink(o, (uint64_t)pid << 32, (struct authorship){.pid = pid});
+    for (uint32_t pid = 2000; pid <= 3000; pid++)
+        assert_int_equal(outcomes_get_unlink(o, (uint64_t)pid << 32).pid, pid);
+    assert_true(outcomes_get_unlink(o, 1).is_other);
+    outcomes_free(o);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_intents_of_a_killed_move_keep_their_age),
+        cmocka_unit_test(a_recent_unlink_is_known_whatever_ids_follow),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -24,10 +24,11 @@ struct outcomes {
     pthread_mutex_t lock;
     uint64_t n_added;
     struct slot slots[N_SLOTS];
+    uint64_t n_unlinks;
     struct unlink {
-        uint64_t link_id; /* random */
+        uint64_t link_id;
         struct authorship by;
-    } unlinks[N_UNLINKS];
+    } unlinks[N_UNLINKS]; /* a ring, so that no recent one is displaced */
 };
 
 struct outcomes *outcomes_new(void)
@@ -116,16 +117,18 @@ struct rename_facts outcomes_add(struct outcomes *o, struct rename_ref ref,
 void outcomes_add_unlink(struct outcomes *o, uint64_t link_id, struct authorship by)
 {
     pthread_mutex_lock(&o->lock);
-    o->unlinks[link_id % N_UNLINKS] = (struct unlink){link_id, by};
+    o->unlinks[o->n_unlinks++ % N_UNLINKS] = (struct unlink){link_id, by};
     pthread_mutex_unlock(&o->lock);
 }
 
 struct authorship outcomes_get_unlink(struct outcomes *o, uint64_t link_id)
 {
-    struct unlink found;
+    struct authorship by = {.is_other = true};
 
     pthread_mutex_lock(&o->lock);
-    found = o->unlinks[link_id % N_UNLINKS];
+    for (unsigned i = 0; i < N_UNLINKS; i++)
+        if (o->unlinks[i].link_id == link_id)
+            by = o->unlinks[i].by;
     pthread_mutex_unlock(&o->lock);
-    return found.link_id == link_id ? found.by : (struct authorship){.is_other = true};
+    return by;
 }
