@@ -24,6 +24,7 @@ enum deletion_source {
     SOURCE_PASSED_ON,  /* the same, but the actor may only have completed another's write */
     SOURCE_DOOR,       /* it has made the write for the actor, an HTTP or S3 client */
     SOURCE_DOOR_DOUBT, /* the same, and has not learned the outcome */
+    SOURCE_CLAIM,      /* as SOURCE_REPLICA; the write signs a tombstone that was passed on */
     N_DELETION_SOURCES,
 };
 

@@ -31,6 +31,7 @@ struct logged_write {
     struct ballot version;
     unsigned n_replicas, last_replica;
     bool is_acknowledged; /* to a door */
+    bool is_claim;
     bool is_disputed;     /* two clients have sent that version, and it has no signature */
     struct buf to;
     uint8_t key[];
@@ -83,7 +84,7 @@ static bool is_door(enum deletion_source source)
 
 static unsigned credit_of(enum deletion_source source)
 {
-    return is_door(source) ? 2 : source == SOURCE_REPLICA;
+    return is_door(source) ? 2 : source != SOURCE_PASSED_ON;
 }
 
 static bool knows_actor_better(const struct deletion_entry *e, const struct logged_write *w)
@@ -116,6 +117,7 @@ static int add_entry(struct merged_log *m, unsigned node, const struct deletion_
     w->event.time_us = min_u64(w->event.time_us, e->time_us);
     w->event.latest_us =
         max_u64(w->event.latest_us, e->source != SOURCE_PASSED_ON ? e->time_us : w->event.time_us);
+    w->is_claim |= e->source == SOURCE_CLAIM;
     w->is_acknowledged |= e->source == SOURCE_DOOR;
     if (!is_door(e->source) && (w->n_replicas == 0 || w->last_replica != node)) {
         w->n_replicas++;
@@ -196,6 +198,21 @@ static void drop_second_halves(struct logged_write **writes, size_t n)
     }
 }
 
+/* A claim takes the place of the readers' tombstones before it. Returns how many writes remain. */
+static size_t drop_claimed(struct logged_write **writes, size_t n)
+{
+    size_t n_kept = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        while (writes[i]->is_claim && n_kept > 0 &&
+               writes[n_kept - 1]->source == SOURCE_PASSED_ON &&
+               span_eq(writes[n_kept - 1]->event.key, writes[i]->event.key))
+            n_kept--;
+        writes[n_kept++] = writes[i];
+    }
+    return n_kept;
+}
+
 static int make_events(struct merged_log *m, const struct layout *l, uint64_t since_us)
 {
     struct logged_write **writes = calloc(m->writes.n + 1, sizeof(struct logged_write *));
@@ -210,6 +227,7 @@ static int make_events(struct merged_log *m, const struct layout *l, uint64_t si
     for (struct hash_link *at = NULL; (at = hash_table_next(&m->writes, at)) != NULL;)
         writes[n++] = container_of(at, struct logged_write, link);
     qsort((void *)writes, n, sizeof(struct logged_write *), by_key);
+    n = drop_claimed(writes, n);
     drop_second_halves(writes, n);
     for (size_t i = 0; i < n; i++) {
         struct logged_write *w = writes[i];

@@ -11,6 +11,7 @@
 struct authorship {
     uint32_t uid, pid; /* both are unknown if pid is 0 */
     bool is_other;     /* the write only completes what some other client has begun */
+    bool claims;       /* it signs a tombstone that is unclaimed, as the one who began that */
 };
 
 /* A signature is a number that stands for a client (actor.h). 0: none. */
@@ -26,6 +27,12 @@ static inline void tombstone_set_process(struct record *dead, struct authorship 
 static inline struct authorship tombstone_process(const struct record *dead)
 {
     return (struct authorship){.uid = dead->uid, .pid = dead->gid};
+}
+
+/* True if it was made for a deletion that some other client had begun. */
+static inline bool tombstone_is_unclaimed(const struct record *rec)
+{
+    return !record_is_live(rec) && rec->atime_ns == SIGNATURE_OF_OTHER;
 }
 
 /* Readers pass a record on unchanged, so the signature tells them from its author. */

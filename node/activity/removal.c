@@ -57,6 +57,13 @@ static bool is_replaced(struct span key, const struct record *old, const struct 
     return (old->rdev != 0 && rec->rdev != 0) || has_new_receipt(old, rec);
 }
 
+static bool is_claimed(const struct actor *actor, const struct record *old,
+                       const struct record *rec)
+{
+    return tombstone_is_unclaimed(old) && rec->seq == old->seq + 1 && !record_is_live(rec) &&
+           rec->atime_ns != 0 && !tombstone_is_passed_on(rec, actor->peer->label.signature);
+}
+
 bool removal_find(const struct actor *actor, struct span key, const struct record *old,
                   const struct record *rec, struct deletion_entry *out)
 {
@@ -71,6 +78,11 @@ bool removal_find(const struct actor *actor, struct span key, const struct recor
     out->process = record_is_live(rec) || tombstone_process(rec).pid == 0
                        ? actor->peer->label.process
                        : tombstone_process(rec);
+    if (is_claimed(actor, old, rec)) {
+        out->source = SOURCE_CLAIM;
+        out->kind = DELETION_DELETED;
+        return true;
+    }
     if (!exists(key, old))
         return rec->seq > old->seq + 1;
     if (is_renamed(key, old, rec, out)) {

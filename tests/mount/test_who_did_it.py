@@ -161,6 +161,21 @@ def test_renames_and_links_are_told_from_deletions(cluster, mount_as, options):
             if event["action"] == "deleted"} == {pid}
 
 
+def test_a_reader_that_removes_a_deleted_link_hides_nobody(cluster, mount_as):
+    """A reader may replace the alias by a tombstone before the deleting client does."""
+    top = mount_as("m").path
+    names = [f"link-{i:03}" for i in range(200)]
+    (top / "file").write_text("x")
+    for name in ("home", *names):
+        os.link(top / "file", top / name)
+    current = names[0]
+    with meanwhile(3, lambda i, _: cluster.http("HEAD", f"/kv/{current}", node=i + 1)):
+        for current in names:
+            (top / current).unlink()
+    soon(lambda: sorted((event["key"], event["token"]) for event in ask(cluster, "deletions", "--list")["events"]
+                        if not event["doubtful"]), [(name, "m") for name in names])
+
+
 def test_http_s3_kvctl_and_expiry_are_named(cluster, mount, s3):
     put(cluster, "one", "many/a", "many/b", "from", "onto", "box/one", "box/several", "linked")
     os.link(mount.path / "linked", mount.path / "link")

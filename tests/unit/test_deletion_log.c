@@ -151,22 +151,34 @@ static void what_cannot_be_written_is_counted(void **state)
     deletion_log_close(log);
 }
 
-static void log_on(struct merged_log *m, unsigned node, const char *token, uint64_t counter,
-                   enum deletion_source source)
+static void log_entry(struct merged_log *m, unsigned node, const char *token,
+                      struct deletion_entry e)
 {
-    struct deletion_entry e = {.kind = DELETION_DELETED,
-                               .source = source,
-                               .version.counter = counter,
-                               .actor = {.peer = actor_self()->peer, .kind = CLIENT_MOUNT},
-                               .key = span_str("k")};
     struct log_page page = {.begins_us = 1};
     struct buf bytes = {0};
 
+    e.kind = DELETION_DELETED;
+    e.actor = (struct actor){.peer = actor_self()->peer, .kind = CLIENT_MOUNT};
+    e.key = span_str("k");
     (void)snprintf(e.actor.token, sizeof(e.actor.token), "%s", token);
     log_page_encode(&bytes, page);
     deletion_encode(&bytes, &e);
     assert_int_equal(merged_log_add(m, node, buf_span(&bytes), &page), 0);
     buf_fini(&bytes);
+}
+
+/* All of these are one write, under several ballots. */
+static void log_on(struct merged_log *m, unsigned node, const char *token, uint64_t counter,
+                   enum deletion_source source)
+{
+    log_entry(m, node, token,
+              (struct deletion_entry){.source = source, .version.counter = counter});
+}
+
+static void log_write_on(struct merged_log *m, unsigned node, const char *token, uint64_t id,
+                         enum deletion_source source)
+{
+    log_entry(m, node, token, (struct deletion_entry){.source = source, .id = id, .time_us = id});
 }
 
 static void expect_event(struct merged_log *m, const char *token, bool is_doubtful)
@@ -191,6 +203,18 @@ static void a_reader_is_not_blamed_for_what_it_settles(void **state)
     log_on(&m, 0, "reader", 9, SOURCE_PASSED_ON);
     log_on(&m, 2, "reader", 9, SOURCE_PASSED_ON);
     expect_event(&m, "reader", true);
+}
+
+static void a_claim_takes_the_place_of_readers_tombstones(void **state)
+{
+    struct merged_log m = {0};
+
+    (void)state;
+    log_write_on(&m, 0, "reader", 1, SOURCE_PASSED_ON);
+    log_write_on(&m, 0, "deleter", 3, SOURCE_CLAIM);
+    log_write_on(&m, 1, "other reader", 2, SOURCE_PASSED_ON);
+    log_write_on(&m, 2, "deleter", 3, SOURCE_REPLICA); /* it still had the alias */
+    expect_event(&m, "deleter", false);
 }
 
 static void a_busy_client_keeps_its_row_among_countless_others(void **state)
@@ -228,6 +252,7 @@ int main(void)
         cmocka_unit_test(a_torn_line_is_counted_and_spoils_no_other),
         cmocka_unit_test(what_cannot_be_written_is_counted),
         cmocka_unit_test(a_reader_is_not_blamed_for_what_it_settles),
+        cmocka_unit_test(a_claim_takes_the_place_of_readers_tombstones),
         cmocka_unit_test(a_busy_client_keeps_its_row_among_countless_others),
     };
     int n_failed;

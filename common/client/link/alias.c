@@ -1,11 +1,13 @@
 /*
  * alias.c - replaces a dangling alias by a tombstone. A link id never returns to its home, so
  * anybody may do that at any time. A forward keeps the file within reach of those who opened it by
- * this name.
+ * this name. If a reader was faster than the client that deleted the name, that client signs the
+ * reader's tombstone, so that the deletion log names it.
  */
 #include "common/client/link/link_impl.h"
 
 #include "common/client/register/reservations.h"
+#include "common/proto/rename_note.h"
 
 static struct record tombstone_of(const struct dangling *d, const struct record *alias,
                                   struct buf *notes)
@@ -32,12 +34,15 @@ static int remove_edit(void *ctx, const struct record *cur, struct value cur_val
                        struct draft *next)
 {
     const struct dangling *d = ctx;
+    struct span to;
 
     (void)cur_value;
-    if (!record_is_alias_of(cur, &d->alias))
-        return LINKS_CHANGED;
-    next->rec = tombstone_of(d, cur, next->notes);
     next->by = d->by;
+    next->by.claims =
+        !d->by.is_other && tombstone_is_unclaimed(cur) && record_forward(cur, d->alias.file, &to);
+    if (!next->by.claims && !record_is_alias_of(cur, &d->alias))
+        return LINKS_CHANGED;
+    next->rec = next->by.claims ? *cur : tombstone_of(d, cur, next->notes);
     return next->notes->err;
 }
 
@@ -56,16 +61,27 @@ struct removal {
     struct job job;
     struct dangling dangling; /* borrows from `home` */
     struct buf home;
+    enum { REMOVAL_RESERVED, REMOVAL_OUTBID, REMOVAL_DONE } phase;
 };
 
 static void on_removed(void *arg, struct write_result *res)
 {
-    job_resume(arg, res->err, &res->why);
+    struct removal *r = arg;
+    bool is_open = r->phase == REMOVAL_RESERVED && res->err < 0 && res->err != LINKS_CHANGED;
+
+    r->phase = is_open ? REMOVAL_OUTBID : REMOVAL_DONE;
+    job_resume(r, 0, NULL);
 }
 
 static void removal_step(struct job *job)
 {
-    job_finish(job, 0); /* its one write has ended */
+    struct removal *r = (struct removal *)job;
+    struct span key = buf_span(&job->op.key);
+
+    if (r->phase == REMOVAL_OUTBID)
+        job_await(job, dangling_remove(job->op.c, key, &r->dangling, 0, on_removed, r));
+    else
+        job_finish(job, 0);
 }
 
 static void removal_finish(struct job *job, int err)
