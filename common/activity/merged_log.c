@@ -32,7 +32,7 @@ struct logged_write {
     unsigned n_replicas, last_replica;
     bool is_acknowledged; /* to a door */
     bool is_claim;
-    bool is_disputed;     /* two clients have sent that version, and it has no signature */
+    bool is_disputed; /* two clients have sent that version, and it has no signature */
     struct buf to;
     uint8_t key[];
 };
