@@ -4,7 +4,7 @@ import os
 import pytest
 
 from clusters.networked import CLIENT, NetworkedCluster
-from features.compression import MIB, pack_bytes, saved, text, wait_compressed
+from features.compression import MIB, pack_bytes, packs, saved, text, wait_compressed
 from kvtest import need_fuse
 
 pytestmark = pytest.mark.root
@@ -47,6 +47,12 @@ def test_the_bytes_on_the_link(cluster, make, low, high):
     assert low < carried(cluster, CLIENT, lambda: write(cluster, writer, data)) / SIZE < high
     assert low < carried(cluster, CLIENT, lambda: read(reader, data)) / SIZE < high
     assert all(low * 0.95 < pack_bytes(cluster, i) / SIZE < high for i in cluster.nodes())
+
+
+def test_slices_are_cut_by_their_compressed_length(cluster):
+    """Shorter ones would not measure the link, and so would never grow."""
+    write(cluster, new_mount(cluster), text(SIZE))
+    assert pack_bytes(cluster, 1) / len(packs(cluster, 1)) > 128 << 10
 
 
 def test_a_node_that_stops_compressing_under_a_mount_gets_plain_blocks(cluster):

@@ -52,8 +52,8 @@ struct deliveries {
  */
 int delivery_attach(struct round *r, const struct block_batch *batch, struct block_ref root,
                     struct span donors);
-/* Lets a leg that is not sent yet carry this plain form of a compressed batch. 0 or -ENOMEM. */
-int delivery_use_plain(struct leg *leg, const struct block_batch *plain);
+/* Lets a leg that is not sent yet carry the plain form of a compressed batch. 0 or -ENOMEM. */
+int delivery_use_plain(struct leg *leg);
 /* As delivery_attach(), for the ACCEPT of a stored record. flat: its value, unless a tree. */
 int delivery_attach_record(struct round *r, const struct record *rec, struct value flat);
 /* Returns -ESTALE or -EBADMSG if a leg failed since no replica has some block intact; else 0. */

@@ -4,6 +4,9 @@
  * Whole data blocks depend on nothing, so *slices* of them travel side by side, and by different
  * routes. Each is cut when it can be sent, to follow a changing link. The last message has all
  * other blocks, and waits for the slices. On a fast link it is the only one.
+ *
+ * For a slow link the batch is compressed first (compression.h), so that a slice's length is what
+ * the link carries. Shorter messages would never measure it, and each costs the replicas a file.
  */
 #include "common/base/minmax.h"
 #include "common/client/blocks/blocks_impl.h"
@@ -12,16 +15,17 @@
 
 #define SLICES_MAX 16U /* under way */
 
-enum slicing_phase { PHASE_PLANNING, PHASE_SLICES, PHASE_LAST_MESSAGE };
+enum slicing_phase { PHASE_PLANNING, PHASE_COMPRESSING, PHASE_SLICES, PHASE_LAST_MESSAGE };
 
 struct slicing {
     struct job job;
     struct stage_blocks blocks;
     enum slicing_phase phase;
     struct lineup replicas;
-    unsigned next;             /* the first block of the batch that is in no message yet */
-    uint64_t len_left;         /* of the data blocks from there on */
-    struct block_lease *lease; /* of the data blocks, which may wait long for their parents */
+    struct block_batch compressed; /* or empty */
+    unsigned next;                 /* the first block of the batch that is in no message yet */
+    uint64_t len_left;             /* of the data blocks from there on */
+    struct block_lease *lease;     /* of the data blocks, which may wait long for their parents */
     struct block_batch slices[SLICES_MAX], rest;
     struct window window;
     int err; /* of the first slice that failed */
@@ -119,22 +123,35 @@ static void send_last(struct slicing *s, const struct block_batch *last)
         job_await(&s->job, stage_message(&s->job, &s->blocks, ROUTE_DIRECT, job_resume, &s->job));
 }
 
+/* Goes by the plain length, which each replica of a direct message has to expand. */
+static bool fits_one_message(const struct block_batch *batch, const struct stage_plan *plan)
+{
+    return batch->bytes.len + batch->saved_len - batch->deltas_len <= plan->whole_len;
+}
+
 static void slicing_step(struct job *job)
 {
     struct slicing *s = container_of(job, struct slicing, job);
     int err = s->err < 0 ? s->err : op_line_up(&job->op, &s->replicas);
-    const struct block_batch *batch = s->blocks.batch;
     struct stage_plan plan;
 
     if (err < 0 || s->phase == PHASE_LAST_MESSAGE) {
         job_finish(job, err);
         return;
     }
+    if (s->phase == PHASE_PLANNING &&
+        compression_choose(job->op.c, &s->replicas, s->blocks.batch)) {
+        s->phase = PHASE_COMPRESSING;
+        job_await(job, compression_start(job, s->blocks.batch, &s->compressed));
+        return;
+    }
+    if (s->phase == PHASE_COMPRESSING)
+        s->blocks.batch = &s->compressed;
     plan = stage_plan(job->op.c, &s->replicas);
-    if (s->phase == PHASE_PLANNING && batch->bytes.len - batch->deltas_len <= plan.whole_len) {
-        send_last(s, batch);
-    } else if (s->phase == PHASE_PLANNING || wants_slice(s, &plan)) {
-        s->err = s->phase == PHASE_PLANNING ? begin_slices(s) : start_slice(s, &plan);
+    if (s->phase != PHASE_SLICES && fits_one_message(s->blocks.batch, &plan)) {
+        send_last(s, s->blocks.batch);
+    } else if (s->phase != PHASE_SLICES || wants_slice(s, &plan)) {
+        s->err = s->phase != PHASE_SLICES ? begin_slices(s) : start_slice(s, &plan);
         op_wake_at(&job->op, transport_now_us(job->op.c->opts.transport) + 1); /* after the slice */
     } else if (s->window.n == 0) {
         send_last(s, &s->rest);
@@ -149,6 +166,7 @@ static void slicing_finish(struct job *job, int err)
     for (unsigned i = 0; i < SLICES_MAX; i++)
         block_batch_fini(&s->slices[i]);
     block_batch_fini(&s->rest);
+    compression_release(job->op.c, &s->compressed);
     block_lease_free(s->lease);
     lineup_fini(&s->replicas);
 }

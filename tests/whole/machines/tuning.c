@@ -58,13 +58,15 @@ bool __wrap_compression_choose(struct client *c, const struct lineup *replicas,
     return batch->deltas_len == 0 && chance(800);
 }
 
-/* As if the node had restarted with --compress off since its last HELLO. */
+/* Keeps short lists compressed, or as if the node had stopped compressing since its last HELLO. */
 REPLACES(delivery_use_plain);
-int __wrap_delivery_use_plain(struct leg *leg, const struct block_batch *plain)
+int __wrap_delivery_use_plain(struct leg *leg)
 {
-    if (world.encodings == ENCODINGS_FORCED && chance(300))
+    bool compresses = health_get(client_health(leg->round->c), leg->node).compresses;
+
+    if (world.encodings == ENCODINGS_FORCED && chance(compresses ? 900 : 300))
         return 0;
-    return __real_delivery_use_plain(leg, plain);
+    return __real_delivery_use_plain(leg);
 }
 
 REPLACES(block_list_expand);
