@@ -29,9 +29,9 @@
 #define PREALLOCATING_DISK_MIN (512u << 20)
 #define LOG_REMOVAL_MS 1000u
 #define OPEN_FILES_MAX 512
-/* One compaction rewrites at most this much (more if level 0, the newest tables, is large) ... */
 #define TABLE_ZSTD_LEVEL 1
 #define ZLIB_WINDOW_BITS (-14) /* the default, which cannot be left out */
+/* One compaction rewrites at most this much (more if level 0, the newest tables, is large) ... */
 #define REWRITE_LEN_MAX (384ull << 20)
 /* ... and all together this much: two at a time, the first of all of level 0 and of the next. */
 #define REWRITE_ROOM_MAX (1ull << 30)
