@@ -196,3 +196,20 @@ def test_fsync_beside_an_overwritten_version_flushes_every_descriptor(cluster, h
                 os.fsync(syncer.fileno())
                 assert cluster.http("GET", "/kv/f").body == word + b" contents"
                 assert os.pread(later.fileno(), 3, 0) == word
+
+
+@pytest.mark.parametrize("mode", ["ab", "a+b"])
+@pytest.mark.parametrize("size", [100, 218_768, MIB + 5])
+def test_a_log_that_another_client_has_emptied_ends_with_the_unflushed_lines(cluster, here, mode, size):
+    lines = b"x" * size
+    cluster.http("PUT", "/kv/log", b"sixteen old ones")
+    with open(here / "log", mode, 0) as appender, open(here / "log", "r+b", 0) as reader:
+        assert reader.read() == b"sixteen old ones"
+        appender.write(lines)
+        cluster.http("PUT", "/kv/log", b"")
+        fd = os.open(here / "log", os.O_RDONLY)  # open() would call fstat, which lowers the kernel's size
+        try:
+            stored = b"".join(iter(lambda: os.read(fd, 128 << 10), b""))
+        finally:
+            os.close(fd)
+        assert (len(stored), stored.strip(b"x")) == (size, b"")
