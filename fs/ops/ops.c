@@ -90,10 +90,18 @@ static bool may_belong_to_removal(enum fs_call call)
     return call != CALL_READ && call != CALL_OPEN && call != CALL_LINK;
 }
 
+/* Without a sync before it, a reply that raises the size shows the zeros after the old end. */
+static bool only_shows_attrs(enum fs_call call)
+{
+    return call == CALL_LOOKUP || call == CALL_GETATTR;
+}
+
 int request_end(fuse_req_t req, struct caller *who, int err)
 {
     int code = errno_for_kernel(caller_result(who, err));
 
+    if (code == 0 && only_shows_attrs(who->call) && notifier_has_left(mount_of(req)->notifier))
+        code = ENOTCONN;
     if (code == ESTALE && may_belong_to_removal(who->call) && !who->repeats_lookup)
         mount_of(req)->fs->walk_refused_us = clock_now_us();
     if (changes_by_name(who->call) || who->call == CALL_SETATTR)

@@ -96,7 +96,7 @@ static int open_control(struct mount *m, struct caller *who, fuse_ino_t ino,
     fi->keep_cache = snapfs_has(ino);
     fi->direct_io = !snapfs_has(ino);
     if (text_len > 0) /* splice stops at the kernel's size, even with direct_io */
-        m->kernel.extend(m->kernel.arg, ino, text_len, '\n');
+        (void)m->kernel.extend(m->kernel.arg, ino, text_len, '\n');
     return err;
 }
 

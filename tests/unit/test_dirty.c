@@ -560,7 +560,7 @@ static void on_drop_pages(void *arg, uint64_t id, uint64_t from)
     kernel.n_drops++;
 }
 
-static void on_extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
+static bool on_extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
 {
     struct mounted *m = kernel.opens_on;
 
@@ -570,6 +570,7 @@ static void on_extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
     kernel.opens_on = NULL;
     if (m != NULL)
         assert_int_equal(fs_open(m->fs, &m->root, id, O_RDONLY, &kernel.opened), 0);
+    return true;
 }
 
 static bool on_keep_served(void *arg)

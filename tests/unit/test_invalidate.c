@@ -19,6 +19,7 @@ struct world {
     uint64_t forgot;  /* the id in the last callback */
     char revoked[32]; /* the name in the last callback */
     struct buf syncs; /* the calls for pages, as text */
+    bool is_ending;   /* the kernel gets no more of them */
 };
 
 static void on_forget(void *arg, uint64_t id)
@@ -47,10 +48,13 @@ static void on_drop_pages(void *arg, uint64_t id, uint64_t from)
     buf_addf(&((struct world *)arg)->syncs, "drop %d;", from == PAGES_NONE ? -1 : (int)from);
 }
 
-static void on_extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
+static bool on_extend(void *arg, uint64_t id, uint64_t size, uint8_t last_byte)
 {
+    struct world *w = arg;
+
     (void)id;
-    buf_addf(&((struct world *)arg)->syncs, "extend %d %c;", (int)size, last_byte);
+    buf_addf(&w->syncs, "extend %d %c;", (int)size, last_byte);
+    return !w->is_ending;
 }
 
 static void attach_kernel(struct world *w, bool expires_names)
@@ -616,6 +620,13 @@ static void stale_pages_are_dropped_before_the_size_grows(void **state)
     assert_int_not_equal(k.stale_from, PAGES_NONE); /* they changed again meanwhile */
     kernel_sync(w->inodes, in, &k, 9, NULL);
     assert_int_equal(kernel_state(w->inodes, in).stale_from, PAGES_NONE);
+
+    w->is_ending = true;
+    k = kernel_state(w->inodes, in);
+    kernel_sync(w->inodes, in, &k, 12, (const uint8_t *)"y");
+    k = kernel_state(w->inodes, in);
+    assert_int_equal(k.size_min, 9); /* the kernel was not told */
+    assert_false(k.is_size_pending);
 }
 
 /* --- listings --------------------------------------------------------------------------------- */
