@@ -13,9 +13,10 @@ test=(libcmocka-dev python3 python3-pytest acl libcap2-bin openssl redis-server 
       libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler python3-grpcio python3-protobuf)
 scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim-tiny openssh-client gocryptfs fuse-overlayfs
          rust-coreutils util-linux-extra)
-full=(clang libclang-rt-dev llvm clang-format clang-tidy shellcheck flake8 mypy eslint node-typescript chromium chromium-driver
-      bash-completion man-db systemd awscli rclone restic openssh-sftp-server jq prometheus mkdocs mkdocs-material cmark-gfm
-      universal-ctags exfat-fuse exfatprogs python3-pip fonts-dejavu-core debhelper mmdebstrap debian-archive-keyring
+full=(clang-22 libclang-rt-22-dev llvm-22 clang-format clang-tidy-22 shellcheck flake8 mypy eslint node-typescript
+      chromium chromium-driver bash-completion man-db systemd awscli rclone restic openssh-sftp-server jq prometheus
+      mkdocs mkdocs-material cmark-gfm universal-ctags exfat-fuse exfatprogs python3-pip fonts-dejavu-core debhelper
+      mmdebstrap debian-archive-keyring
       postgresql mariadb-server-core nginx e2fsprogs xfsprogs python3-lmdb python3-psycopg2 python3-pymysql python3-redis)
 soak=(qemu-system-x86 qemu-user busybox-static cpio kmod
       podman runc netavark aardvark-dns iptables docker-compose build-essential lintian systemd-container
@@ -42,11 +43,11 @@ list=
 want=("${build[@]}")
 case ${1:-build} in
 build) ;;
-chroot) want+=("${test[@]}" "${scripts[@]}") ;;
+chroot) want+=(clang-22 "${test[@]}" "${scripts[@]}") ;;
 soak) want+=("${soak[@]}") ;&
 full)
     want+=("${scripts[@]}" "${full[@]}")
-    programs+=(clang git ip ed make patch sqlite3 vim clang-format clang-tidy shellcheck flake8 mypy eslint tsc man
+    programs+=(clang-22 git ip ed make patch sqlite3 vim clang-format clang-tidy-22 shellcheck flake8 mypy eslint tsc man
                systemd-analyze aws rclone restic jq ssh-keygen lowdown mkdocs cmark-gfm ctags-universal)
     ;&
 test)

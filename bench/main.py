@@ -168,11 +168,11 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="kvfs-bench-", dir=args.dir.resolve()) as directory:
         systems, shared = select_systems(args.systems, args.build), Path(directory)
         for program in ("fsbench", "kvbench", "floorbench", "wire"):
-            run("cc", "-O2", "-D_GNU_SOURCE", "-I.", "-pthread", "-o", shared / program,
+            run("cc", "-std=gnu23", "-O2", "-D_GNU_SOURCE", "-I.", "-pthread", "-o", shared / program,
                 f"bench/{program}.c", "bench/load.c", "bench/sign.c", "-lgnutls", "-lcurl",
                 "-lmicrohttpd", cwd=ROOT)
         if args.spinning:
-            run("cc", "-O2", "-o", shared / "spindle", "bench/spindle.c",
+            run("cc", "-std=gnu23", "-O2", "-o", shared / "spindle", "bench/spindle.c",
                 *run("pkg-config", "--cflags", "--libs", "fuse3").split(), cwd=ROOT)
         print(describe_run(args.dir, load), *legend(systems, paired=args.paired), sep="\n", flush=True)
         for name in args.groups:

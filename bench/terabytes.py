@@ -135,8 +135,8 @@ def stop_all(t: Trial) -> None:
 
 def terabytes(t: Trial) -> None:
     stop_all(t)
-    run("cc", "-O2", "-D_GNU_SOURCE", "-I.", "-ffunction-sections", "-Wl,--gc-sections", "-o", t.box.dir / "inflate",
-        *INFLATE_SOURCES, "-lrocksdb", "-lxxhash", cwd=ROOT)
+    run("cc", "-std=gnu23", "-O2", "-D_GNU_SOURCE", "-I.", "-ffunction-sections", "-Wl,--gc-sections",
+        "-o", t.box.dir / "inflate", *INFLATE_SOURCES, "-lrocksdb", "-lxxhash", cwd=ROOT)
     small_files = Node(t, 0, t.sizes.keys[-1])
     first_run(small_files)
     shutil.rmtree(small_files.data)

@@ -52,9 +52,9 @@ run_linter() {
         read -ra flags < <(pkg-config --cflags fuse3 hiredis libcurl libmicrohttpd)
         generated=$(mktemp -d)
         protoc-c --c_out="$generated" csi/plugin/*.proto || status=1
-        flags+=(-isystem "$generated" -xc -std=gnu11 -I. -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64)
+        flags+=(-isystem "$generated" -xc -std=gnu23 -I. -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64)
         for ((i = 2; i <= $#; i += files_per_process)); do
-            clang-tidy --quiet --checks="$checks" "${@:i:files_per_process}" -- "${flags[@]}" || status=1
+            clang-tidy-22 --quiet --checks="$checks" "${@:i:files_per_process}" -- "${flags[@]}" || status=1
         done
         rm -r "$generated"
         return $status

@@ -14,10 +14,13 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  # The README's two commands, as an ordinary user with sudo.
-  ubuntu:
+  # The README's two commands.
+  gcc:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
+    container:
+      image: gcc:16
+      options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@v4
         with:
@@ -50,12 +53,13 @@ jobs:
       image: debian:12
       options: --privileged --init --volume /dev:/dev
     env:
+      CC: clang-22 # Debian 12 lacks GCC 16
       KVTEST_STRICT: 1
     steps:
-      - name: Install git
+      - name: Install git and the compiler
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends ca-certificates git
+          apt-get install -y --no-install-recommends ca-certificates clang-22 git
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:

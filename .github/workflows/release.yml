@@ -42,13 +42,14 @@ jobs:
       image: debian:12
       options: --privileged --init --volume /dev:/dev
     env:
+      CC: clang-22 # Debian 12 lacks GCC 16
       KVTEST_STRICT: 1
       KVTEST_RELEASE: build-release
     steps:
-      - name: Install git
+      - name: Install git and the compiler
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends ca-certificates git
+          apt-get install -y --no-install-recommends ca-certificates clang-22 git
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:

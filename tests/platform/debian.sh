@@ -2,6 +2,7 @@
 # debian.sh 13|unstable|amd64|arm64 COMMAND... - runs a command in this checkout, with that Debian's programs and libraries.
 # Needs root. amd64 and arm64 are Debian 12 with what builds the package for that architecture. If it is not this
 # machine's, that includes a cross compiler and qemu-user.
+# The compiler is Clang 22, since Debian 12 and 13 lack GCC 16.
 # The chroot is made from apt's sources once, in build-images/debian-RELEASE; delete it to get newer packages.
 # Inside it, build/ is build-images/debian-RELEASE-build, so the systems share no object file.
 set -eu
@@ -52,4 +53,4 @@ exec unshare --mount bash -ec '
     pivot_root . mnt
     umount --lazy /mnt
     cd "$top"
-    exec env -u TMPDIR -u CC -u CC_LD PATH=/usr/sbin:/usr/bin HOME=/root KVTEST_CHROOT=1 "$@"' debian "$image" "$top" "$build" "$@"
+    exec env -u TMPDIR -u CC_LD CC=clang-22 PATH=/usr/sbin:/usr/bin HOME=/root KVTEST_CHROOT=1 "$@"' debian "$image" "$top" "$build" "$@"

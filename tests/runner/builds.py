@@ -11,7 +11,7 @@ SANITIZED = "-Db_sanitize=address,undefined", "-Db_lundef=false"
 # Code that goes on after a report would double the time to compile.
 FOR_REPORTS = "-Doptimization=1", "-Ddebug=false", "-Dc_args=-gline-tables-only -fno-sanitize-recover=all"
 # meson uses an installed ccache by itself only if CC is not set.
-WITH_CLANG = "CC=ccache clang" if shutil.which("ccache") else "CC=clang"
+WITH_CLANG = "CC=ccache clang-22" if shutil.which("ccache") else "CC=clang-22"
 # The ninja target that the tests of a suite need, where that is not "programs"; see tests/meson.build.
 TARGETS = {"unit": "unit", "sim": "sim", "whole": "whole", "fuzz": "fuzz"}
 

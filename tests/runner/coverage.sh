@@ -15,11 +15,11 @@ prepare) # tests also start the programs as other users
     ;;
 run) exec "$@" ;;
 report)
-    llvm-profdata merge -sparse -o "$out/merged" "$out"/*.profraw
+    llvm-profdata-22 merge -sparse -o "$out/merged" "$out"/*.profraw
     inputs=(-instr-profile "$out/merged" -ignore-filename-regex '^/usr/include/'
             "$build/node/kvnode" -object "$build/fs/kvfs" -object "$build/ctl/kvctl")
-    llvm-cov show -format html -output-dir "$out/html" "${inputs[@]}"
-    llvm-cov report "${inputs[@]}" | awk '
+    llvm-cov-22 show -format html -output-dir "$out/html" "${inputs[@]}"
+    llvm-cov-22 report "${inputs[@]}" | awk '
         $1 ~ /\.[ch]$/ || $1 == "TOTAL" {
             dir = split($1, path, "/") > 2 ? path[1] "/" path[2] : path[1]
             lines[dir] += $8

@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import tempfile
 
+SYMBOLIZER = "llvm-symbolizer-22"
 SUPPRESSIONS = pathlib.Path(__file__).with_name("tsan.supp")
 # TSan replaces %b with the program's name. kvnode.tsan turns symbols off, because TSan looks them up before it
 # suppresses a report about RocksDB, and the node would stall for a second or more while llvm-symbolizer starts.
@@ -42,9 +43,9 @@ class Reports:
 def symbolized(report):
     """Adds the function and source line to each frame and summary that has only a program and an offset."""
     queries = "".join(f'"{program}" {offset}\n' for _, program, offset in BARE_ADDRESS.findall(report))
-    if not queries or not shutil.which("llvm-symbolizer"):
+    if not queries or not shutil.which(SYMBOLIZER):
         return report
-    found = subprocess.run(["llvm-symbolizer", "--pretty-print"], input=queries, capture_output=True, errors="replace",
+    found = subprocess.run([SYMBOLIZER, "--pretty-print"], input=queries, capture_output=True, errors="replace",
                            check=False)
     places = (place.replace("\n", "") for place in found.stdout.split("\n\n"))
     return BARE_ADDRESS.sub(lambda line: f"{line[1]} {next(places, '??')} ({line[2]}+{line[3]})", report)

@@ -78,9 +78,9 @@ def run(directory, command, limit_s=300):
 
 
 def planted_node(directory, sanitizers, fault, name="node"):
-    if not shutil.which("clang"):
-        kvtest.unavailable("clang")
-    subprocess.run(["clang", "-x", "c", "-", f"-fsanitize={sanitizers}", "-o", directory / name], input=PLANTED,
+    if not shutil.which("clang-22"):
+        kvtest.unavailable("clang-22")
+    subprocess.run(["clang-22", "-x", "c", "-", f"-fsanitize={sanitizers}", "-o", directory / name], input=PLANTED,
                    text=True, check=True)
     return [sys.executable, "-c", CARELESS_TEST, directory / name, fault]
 
@@ -103,7 +103,7 @@ def test_a_killed_process_without_a_report_is_no_failure(tmp_path, sanitizers):
 
 def test_a_node_under_tsan_starts_no_symbolizer_and_its_report_names_functions(tmp_path, monkeypatch):
     symbolizer = tmp_path / "llvm-symbolizer"
-    symbolizer.write_text(f'#!/bin/sh\ntouch "{tmp_path}/started"\nexec llvm-symbolizer "$@"\n')
+    symbolizer.write_text(f'#!/bin/sh\ntouch "{tmp_path}/started"\nexec llvm-symbolizer-22 "$@"\n')
     symbolizer.chmod(0o755)
     monkeypatch.setitem(OPTIONS, "TSAN_OPTIONS", f"{OPTIONS['TSAN_OPTIONS']}:external_symbolizer_path='{symbolizer}'")
     for name, starts_symbolizer in ("kvnode", False), ("kvfs", True):
