@@ -22,8 +22,8 @@ enum { BODY_LEN = 100, LOG_RECORD_LEN = 500, LOG_LEN = 16 << 20 };
 
 static const char *target;
 static char bytes[LOG_RECORD_LEN];
-static _Thread_local CURL *easy;
-static _Thread_local int fd;
+static thread_local CURL *easy;
+static thread_local int fd;
 
 static enum MHD_Result on_request(void *response, struct MHD_Connection *connection,
                                   const char *url, const char *method, const char *version,

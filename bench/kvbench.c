@@ -11,7 +11,6 @@
 #include <arpa/inet.h>
 #include <err.h>
 #include <gnutls/gnutls.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -29,12 +28,12 @@ static long n_keys, n_directories;
 static bool writing, reconnects;
 static char (*signatures)[SIGN_HEADERS_CAP]; /* by key; NULL unless it speaks S3 */
 static char authorization[TEXT_CAP];         /* a header line, or empty */
-static _Thread_local int connection;
-static _Thread_local gnutls_session_t tls; /* NULL without a token */
+static thread_local int connection;
+static thread_local gnutls_session_t tls; /* NULL without a token */
 
 static void start_tls(void)
 {
-    static _Thread_local gnutls_certificate_credentials_t credentials;
+    static thread_local gnutls_certificate_credentials_t credentials;
 
     if ((credentials == NULL && gnutls_certificate_allocate_credentials(&credentials) < 0) ||
         gnutls_init(&tls, GNUTLS_CLIENT | GNUTLS_NO_TICKETS) < 0 ||

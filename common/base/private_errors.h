@@ -12,7 +12,7 @@
 /* NOLINTBEGIN(bugprone-macro-parentheses): an enumerator cannot be put in parentheses */
 #define PRIVATE_ERROR(name, number)                                                                \
     enum { PRIVATE_ERROR_##number = (number), name = -PRIVATE_ERROR_##number };                    \
-    _Static_assert((number) > 4095, #name " is in the range of errnos")
+    static_assert((number) > 4095, #name " is in the range of errnos")
 /* NOLINTEND(bugprone-macro-parentheses) */
 
 /* --- common/client: results of edits --- */

@@ -8,8 +8,6 @@
 #ifndef KVFS_COMMON_BASE_TRANSITION_H
 #define KVFS_COMMON_BASE_TRANSITION_H
 
-#include <stdbool.h>
-
 /*
  * Enables the checks of a state that cost too much for a release. True in a sanitized build, and in
  * a process that starts with KVFS_FATAL_TRANSITIONS in its environment. A test may also set it

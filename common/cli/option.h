@@ -10,7 +10,6 @@
 #ifndef KVFS_COMMON_CLI_OPTION_H
 #define KVFS_COMMON_CLI_OPTION_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/base/buf.h"

@@ -19,7 +19,7 @@ int cluster_cut_open(struct cluster *c, struct span prefix, struct cut **out, st
 }
 
 struct list_call {
-    __typeof__(cut_list) *start;
+    typeof(cut_list) *start;
     struct cut *cut;
     const struct cut_range *range;
     struct cut_page *out;

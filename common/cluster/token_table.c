@@ -51,7 +51,7 @@ static int decode_row(struct cursor *c, struct buf *rows)
     return rows->err;
 }
 
-_Static_assert(offsetof(struct token_row, hash) == 0, "a row compares as its hash");
+static_assert(offsetof(struct token_row, hash) == 0, "a row compares as its hash");
 
 static int compare_hashes(const void *a, const void *b)
 {

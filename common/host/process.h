@@ -3,7 +3,6 @@
 #define KVFS_COMMON_HOST_PROCESS_H
 
 #include <signal.h>
-#include <stdbool.h>
 #include <sys/resource.h>
 
 /* sd_notify(3): sends "READY=1", "STOPPING=1", ... to the service manager, if there is one. */

@@ -2,7 +2,6 @@
 #ifndef KVFS_COMMON_IO_BINDING_H
 #define KVFS_COMMON_IO_BINDING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/err.h"

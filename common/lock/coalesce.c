@@ -14,12 +14,12 @@
 #define HEAD_LEN_MAX (20 + STORED_KEY_LEN_MAX)
 #define ENTRY_LEN 48 /* without its host */
 
-_Static_assert(HEAD_LEN_MAX + HOSTS_ALL_MAX * (ENTRY_LEN + LOCK_HOST_LEN_MAX) <= INLINE_VALUE_MAX,
-               "a table with all hosts fits");
-_Static_assert(HEAD_LEN_MAX + (LOCKS_STORED_MAX + WAITERS_STORED_MAX) * ENTRY_LEN +
-                       HOSTS_MAX * LOCK_HOST_LEN_MAX <=
-                   INLINE_VALUE_MAX,
-               "a full table fits");
+static_assert(HEAD_LEN_MAX + HOSTS_ALL_MAX * (ENTRY_LEN + LOCK_HOST_LEN_MAX) <= INLINE_VALUE_MAX,
+              "a table with all hosts fits");
+static_assert(HEAD_LEN_MAX + (LOCKS_STORED_MAX + WAITERS_STORED_MAX) * ENTRY_LEN +
+                      HOSTS_MAX * LOCK_HOST_LEN_MAX <=
+                  INLINE_VALUE_MAX,
+              "a full table fits");
 
 static bool is_mergeable(const struct lock *l, uint64_t lease)
 {

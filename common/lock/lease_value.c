@@ -5,7 +5,7 @@
 
 #define CHAIN_LEN ((size_t)16)
 
-_Static_assert(4 + WAIT_CHAINS_MAX * CHAIN_LEN <= INLINE_VALUE_MAX, "any token may store a lease");
+static_assert(4 + WAIT_CHAINS_MAX * CHAIN_LEN <= INLINE_VALUE_MAX, "any token may store a lease");
 
 void lease_value_encode(struct buf *out, struct lease_value v)
 {

@@ -11,12 +11,12 @@
 #define FANOUT_BITS 6u
 #define HAS_COMPRESSED (UINT32_C(1) << 31) /* in the count of a list */
 
-_Static_assert(sizeof(struct block_ref) == 24, "a reference is its own encoding");
-_Static_assert(BLOCK_FANOUT == 1u << FANOUT_BITS, "block_reach() shifts");
-_Static_assert((uint64_t)BLOCK_LEN_MAX << (FANOUT_BITS * BLOCK_LEVEL_MAX) >= VALUE_SIZE_LIMIT,
-               "the highest tree holds the largest value");
-_Static_assert((BLOCK_LEN_MAX + 64) * BLOCK_FETCH_MAX <= BLOCK_LIST_LEN_MAX,
-               "the response to a FETCH is one list");
+static_assert(sizeof(struct block_ref) == 24, "a reference is its own encoding");
+static_assert(BLOCK_FANOUT == 1u << FANOUT_BITS, "block_reach() shifts");
+static_assert((uint64_t)BLOCK_LEN_MAX << (FANOUT_BITS * BLOCK_LEVEL_MAX) >= VALUE_SIZE_LIMIT,
+              "the highest tree holds the largest value");
+static_assert((BLOCK_LEN_MAX + 64) * BLOCK_FETCH_MAX <= BLOCK_LIST_LEN_MAX,
+              "the response to a FETCH is one list");
 
 static void put_le(uint8_t *out, size_t len, uint64_t v)
 {

@@ -12,8 +12,6 @@
 #ifndef KVFS_COMMON_PROTO_KEY_CLASS_H
 #define KVFS_COMMON_PROTO_KEY_CLASS_H
 
-#include <stdbool.h>
-
 #include "common/base/buf.h"
 #include "common/base/limits.h"
 

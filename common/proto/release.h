@@ -6,8 +6,6 @@
 #ifndef KVFS_COMMON_PROTO_RELEASE_H
 #define KVFS_COMMON_PROTO_RELEASE_H
 
-#include <stdbool.h>
-
 #include "common/proto/message.h"
 
 #define RELEASE(major, minor) ((major)*1000U + (minor))

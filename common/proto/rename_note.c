@@ -10,10 +10,10 @@
 
 #define NOTE_HEAD_LEN 19u
 
-_Static_assert((2 + RECEIPTS_MAX + FORWARDS_MAX) * (NOTE_HEAD_LEN + STORED_KEY_LEN_MAX) +
-                       NOTE_HEAD_LEN + EFFECT_LEN_MAX <=
-                   NOTES_LEN_MAX,
-               "the longest list of notes is within its limit");
+static_assert((2 + RECEIPTS_MAX + FORWARDS_MAX) * (NOTE_HEAD_LEN + STORED_KEY_LEN_MAX) +
+                      NOTE_HEAD_LEN + EFFECT_LEN_MAX <=
+                  NOTES_LEN_MAX,
+              "the longest list of notes is within its limit");
 
 void note_add(struct buf *notes, const struct note *n)
 {

@@ -21,8 +21,7 @@
 #define RENEWAL_DELAY_DAYS 200U /* a renewal is served once it has been valid for this long */
 #define RENEWALS_MAX 20U
 
-_Static_assert(RENEWAL_PERIOD_DAYS + RENEWAL_DELAY_DAYS < CERTIFICATE_DAYS,
-               "the series has no gap");
+static_assert(RENEWAL_PERIOD_DAYS + RENEWAL_DELAY_DAYS < CERTIFICATE_DAYS, "the series has no gap");
 
 /* Returns from when a renewal is served. */
 time_t renewal_due(gnutls_x509_crt_t renewal);

@@ -8,7 +8,6 @@
 #ifndef KVFS_COMMON_TRANSPORT_RESOLVER_H
 #define KVFS_COMMON_TRANSPORT_RESOLVER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define RESOLVER_MAX_AGE_S 60L

@@ -8,8 +8,6 @@
 #ifndef KVFS_CSI_BASE_VOLUME_H
 #define KVFS_CSI_BASE_VOLUME_H
 
-#include <stdbool.h>
-
 #include "common/base/err.h"
 
 #define CSI_DRIVER_NAME "kvfs"

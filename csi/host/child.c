@@ -36,7 +36,7 @@ bool pause_before(uint64_t deadline_us)
     return true;
 }
 
-static _Noreturn void run(child_fn *fn, void *data, size_t len, int report_fd)
+[[noreturn]] static void run(child_fn *fn, void *data, size_t len, int report_fd)
 {
     int result;
     struct iovec report[] = {{&result, sizeof(result)}, {data, len}};

@@ -8,7 +8,6 @@
 #ifndef KVFS_CSI_HOST_CHILD_H
 #define KVFS_CSI_HOST_CHILD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

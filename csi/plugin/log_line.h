@@ -8,8 +8,6 @@
 #ifndef KVFS_CSI_PLUGIN_LOG_LINE_H
 #define KVFS_CSI_PLUGIN_LOG_LINE_H
 
-#include <stdbool.h>
-
 #include "common/base/log_events.h"
 
 struct log_line {

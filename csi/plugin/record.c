@@ -13,7 +13,7 @@
 
 #define FILE_CAP 4096
 
-_Static_assert(sizeof(struct mount_spec) < FILE_CAP, "a spec fits into its file");
+static_assert(sizeof(struct mount_spec) < FILE_CAP, "a spec fits into its file");
 
 void record_locate(struct volume_record *r, const char *run_dir, const char *name)
 {

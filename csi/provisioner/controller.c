@@ -22,7 +22,7 @@
 #define N_THREADS 9U
 #define WATCHER 0U /* the other threads are workers */
 
-_Static_assert(QUEUE_WAIT_MS == HOLDERS_PERIOD_MS, "a waiting pass checks the holders");
+static_assert(QUEUE_WAIT_MS == HOLDERS_PERIOD_MS, "a waiting pass checks the holders");
 
 struct thread {
     struct controller *controller;

@@ -52,7 +52,7 @@ struct span frames_read(struct frames *f)
     return bytes;
 }
 
-_Static_assert(FOOTER_LEN == END_MARKER_LEN, "the end marker can take the place of a footer");
+static_assert(FOOTER_LEN == END_MARKER_LEN, "the end marker can take the place of a footer");
 
 enum frame_step frames_check(struct frames *f)
 {

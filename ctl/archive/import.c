@@ -5,6 +5,7 @@
 #include <archive_entry.h>
 #include <ctype.h>
 #include <errno.h>
+#include <stdckdint.h>
 #include <string.h>
 
 #include "common/base/text.h"
@@ -68,8 +69,7 @@ static int64_t to_ns(struct import *im, const char *keyword, time_t s, long ns)
     int64_t total;
 
     correct_negative(im->headers, keyword, &t);
-    if (!__builtin_mul_overflow(t.tv_sec, NS_PER_S, &total) &&
-        !__builtin_add_overflow(total, t.tv_nsec, &total))
+    if (!ckd_mul(&total, t.tv_sec, NS_PER_S) && !ckd_add(&total, total, t.tv_nsec))
         return total;
     err_set(&im->lost, 0, "a time outside the years 1678 to 2262");
     return t.tv_sec < 0 ? INT64_MIN : INT64_MAX;

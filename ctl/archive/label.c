@@ -14,7 +14,7 @@
 #define SUM_AT (FIELDS_AT + N_FIELDS * sizeof(uint64_t))
 #define COMMENT_LEN 38U
 
-_Static_assert(SUM_AT + sizeof(uint64_t) <= USTAR_MAGIC, "a label fits in the link name");
+static_assert(SUM_AT + sizeof(uint64_t) <= USTAR_MAGIC, "a label fits in the link name");
 
 static void put_u64(uint8_t *at, uint64_t value)
 {

@@ -5,7 +5,6 @@
 #ifndef KVFS_CTL_BACKUP_DESTINATION_H
 #define KVFS_CTL_BACKUP_DESTINATION_H
 
-#include <stdbool.h>
 #include <stdio.h>
 
 #include "common/base/err.h"

@@ -2,8 +2,6 @@
 #ifndef KVFS_CTL_BASE_COMMAND_H
 #define KVFS_CTL_BASE_COMMAND_H
 
-#include <stdbool.h>
-
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/cli/option.h"

@@ -22,7 +22,7 @@
 #define OUTAGE_CHECK_US 2000000u
 #define OUTAGE_PROBE_MS 500u
 
-_Static_assert(sizeof("prefix=") + 3UL * SCOPE_PREFIX_MAX <= FEED_QUERY_LEN_MAX, "the query fits");
+static_assert(sizeof("prefix=") + 3UL * SCOPE_PREFIX_MAX <= FEED_QUERY_LEN_MAX, "the query fits");
 
 struct notification {
     struct ballot version;

@@ -2,7 +2,6 @@
 #ifndef KVFS_FS_BASE_ANCESTRY_H
 #define KVFS_FS_BASE_ANCESTRY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -3,7 +3,6 @@
 #define KVFS_FS_BASE_ERRORS_H
 
 #include <errno.h>
-#include <stdbool.h>
 
 #include "common/base/private_errors.h"
 

@@ -2,7 +2,6 @@
 #ifndef KVFS_FS_BASE_MOUNTPOINT_H
 #define KVFS_FS_BASE_MOUNTPOINT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/ioctl.h>
 #include <sys/types.h>

@@ -5,8 +5,6 @@
 #ifndef KVFS_FS_BASE_POLICY_H
 #define KVFS_FS_BASE_POLICY_H
 
-#include <stdbool.h>
-
 enum mount_mode {
     MOUNT_DEFAULT,
     MOUNT_NOCTO,

@@ -34,7 +34,7 @@ struct header {
     _Atomic uint64_t replaced, replacement; /* slots; replacement 0: no change is under way */
     _Atomic uint32_t successor_version;     /* the highest that a starting worker reads */
 };
-_Static_assert(sizeof(struct header) <= UNIT, "the first slot follows it");
+static_assert(sizeof(struct header) <= UNIT, "the first slot follows it");
 
 struct slot {
     _Atomic uint16_t type;

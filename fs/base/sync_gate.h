@@ -8,7 +8,6 @@
 #define KVFS_FS_BASE_SYNC_GATE_H
 
 #include <pthread.h>
-#include <stdbool.h>
 
 struct inode;
 

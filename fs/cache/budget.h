@@ -15,7 +15,6 @@
 #ifndef KVFS_FS_CACHE_BUDGET_H
 #define KVFS_FS_CACHE_BUDGET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

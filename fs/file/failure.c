@@ -346,7 +346,7 @@ static enum outcome decide_locked(struct file *f, enum event event, int err)
     case ENQUEUE:
         enqueue_locked(f);
         cause = LOSS_OVERWRITE_FAILED;
-        __attribute__((fallthrough));
+        [[fallthrough]];
     case DROP_UNQUEUED:
         discard_range_locked(f, file_n_queued_locked(f), f->n_batches, cause, err);
         break;

@@ -10,8 +10,8 @@
 
 /* A crash loses at most this, what the cache holds, and the write requests under way. */
 #define UNCOMMITTED_MAX ((uint64_t)32 << 20)
-_Static_assert(UNCOMMITTED_MAX + KEYCACHE_UNSTORED_BYTES_MAX + FILE_WRITE_MAX <= 64 << 20,
-               "the manual promises 64 MiB");
+static_assert(UNCOMMITTED_MAX + KEYCACHE_UNSTORED_BYTES_MAX + FILE_WRITE_MAX <= 64 << 20,
+              "the manual promises 64 MiB");
 
 /* Staged bytes count too: they are on the replicas, but no record names them. */
 int order_bound(struct caller *who, struct file *f)

@@ -2,7 +2,6 @@
 #ifndef KVFS_FS_FILE_WRITEBACK_H
 #define KVFS_FS_FILE_WRITEBACK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define WRITEBACK_DEFAULT_MS 1000u

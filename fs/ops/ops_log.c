@@ -11,7 +11,7 @@
 
 struct log_file {
     _Atomic uint64_t n_cells; /* that were ever used */
-    _Alignas(sizeof(struct request_cell)) struct request_cell cells[CELLS_MAX];
+    alignas(sizeof(struct request_cell)) struct request_cell cells[CELLS_MAX];
 };
 
 static int answer(const struct request_log *log, uint64_t unique, int code)

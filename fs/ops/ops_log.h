@@ -9,7 +9,6 @@
 #define KVFS_FS_OPS_OPS_LOG_H
 
 #include <linux/fuse.h>
-#include <stdbool.h>
 
 #include "common/base/list.h"
 

@@ -25,7 +25,7 @@ struct pump_thread {
     enum { TRY_NONE, TRY_RUNS, TRY_FAILED } trial; /* of the spare; private to that thread */
     struct logged_request *logged;                 /* the cell that it reads into, or serves */
     uint32_t opcode; /* of what a pooled thread serves, since pump_defer() replaces its cell */
-    _Alignas(8) char buffer[REQUEST_LEN_MAX];
+    alignas(8) char buffer[REQUEST_LEN_MAX];
 };
 
 struct pump {
@@ -50,7 +50,7 @@ struct pump {
     int err;           /* of a read */
 };
 
-static _Thread_local struct pump_thread *own_thread;
+static thread_local struct pump_thread *own_thread;
 
 static int start_thread_locked(struct pump *p);
 

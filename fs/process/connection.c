@@ -51,7 +51,7 @@ void connection_abort(struct connection *c)
 }
 
 /* The watchdog. It may only make system calls, since it was forked from a threaded process. */
-static _Noreturn void watch(int abort_fd, pid_t parent)
+[[noreturn]] static void watch(int abort_fd, pid_t parent)
 {
     sigset_t set;
 

@@ -5,6 +5,6 @@
 #include "fs/ops/ops.h"
 
 /* Fails all calls, logs the files with unflushed data, and exits with 32. Any thread. */
-_Noreturn void evict(struct mount *m);
+[[noreturn]] void evict(struct mount *m);
 
 #endif

@@ -91,7 +91,7 @@ static bool arrange(int fds[FD_PROGRAM + 1])
     return true;
 }
 
-static _Noreturn void become_worker(const struct spawn_args *args, int socket)
+[[noreturn]] static void become_worker(const struct spawn_args *args, int socket)
 {
     int fds[] = {[WORKER_FD_FUSE] = args->program,
                  [WORKER_FD_IPC] = socket,

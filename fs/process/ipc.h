@@ -10,7 +10,6 @@
 #ifndef KVFS_FS_PROCESS_IPC_H
 #define KVFS_FS_PROCESS_IPC_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "fs/base/reload.h"

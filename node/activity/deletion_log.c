@@ -26,7 +26,7 @@
 #define GATHER_US 250000U
 #define FREE_LEN_MIN (64U << 20) /* or an eighth of the disk: as much as the store's reserve */
 
-_Static_assert(HEAD_LEN_MAX + DELETION_LINE_MAX < DELETION_LOG_LEN_MIN / 2, "a line fits a file");
+static_assert(HEAD_LEN_MAX + DELETION_LINE_MAX < DELETION_LOG_LEN_MIN / 2, "a line fits a file");
 
 enum { OLDER, NEWER, N_PARTS };
 static const char *const file_names[N_PARTS] = {"deletions.log.1", "deletions.log"};

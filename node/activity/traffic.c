@@ -66,10 +66,10 @@ struct traffic {
     struct watched_prefix watches[WATCHES_MAX];
 };
 
-_Static_assert(CLIENTS_MAX *(sizeof(struct client_row) + 32) +
-                       DIRS_MAX * (sizeof(struct dir_row) + 32) + WATCHES_MAX * KEY_LEN_MAX <=
-                   1U << 20,
-               "the tables take at most 1 MiB");
+static_assert(CLIENTS_MAX * (sizeof(struct client_row) + 32) +
+                      DIRS_MAX * (sizeof(struct dir_row) + 32) + WATCHES_MAX * KEY_LEN_MAX <=
+                  1U << 20,
+              "the tables take at most 1 MiB");
 
 static uint64_t now_us(const struct traffic *t)
 {

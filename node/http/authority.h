@@ -2,8 +2,6 @@
 #ifndef KVFS_NODE_HTTP_AUTHORITY_H
 #define KVFS_NODE_HTTP_AUTHORITY_H
 
-#include <stdbool.h>
-
 #include "common/base/buf.h"
 
 struct sockaddr;

@@ -19,7 +19,6 @@
 #ifndef KVFS_NODE_HTTP_BUDGET_H
 #define KVFS_NODE_HTTP_BUDGET_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/clock.h"

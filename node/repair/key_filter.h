@@ -7,7 +7,6 @@
 #ifndef KVFS_NODE_REPAIR_KEY_FILTER_H
 #define KVFS_NODE_REPAIR_KEY_FILTER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/buf.h"

@@ -8,7 +8,6 @@
 #ifndef KVFS_NODE_REPAIR_ROOM_H
 #define KVFS_NODE_REPAIR_ROOM_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct room {

@@ -6,7 +6,7 @@
 #include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 
-_Static_assert(REAP_TOMBSTONES_MAX <= STORE_DROP_MAX, "a REAP takes one write");
+static_assert(REAP_TOMBSTONES_MAX <= STORE_DROP_MAX, "a REAP takes one write");
 
 #define REAPING_US 3000000u /* after a drop; the other replicas may still be at it */
 

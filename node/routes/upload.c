@@ -29,9 +29,9 @@
 
 #define FIRST_CAP (BUDGET_FREE_LEN + UPLOAD_PIECE_MAX)
 
-_Static_assert(FIRST_CAP < BUDGET_LEAN_LEN, "the first buffer fits into any part");
-_Static_assert(BUDGET_LEAN_LEN % BLOCK_LEN_MAX == 0, "the value shares the data blocks of parts");
-_Static_assert(UPLOAD_PART_LEN % BUDGET_LEAN_LEN == 0, "short parts fill a window");
+static_assert(FIRST_CAP < BUDGET_LEAN_LEN, "the first buffer fits into any part");
+static_assert(BUDGET_LEAN_LEN % BLOCK_LEN_MAX == 0, "the value shares the data blocks of parts");
+static_assert(UPLOAD_PART_LEN % BUDGET_LEAN_LEN == 0, "short parts fill a window");
 
 enum upload_state {
     RECEIVING,

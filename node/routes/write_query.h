@@ -2,8 +2,6 @@
 #ifndef KVFS_NODE_ROUTES_WRITE_QUERY_H
 #define KVFS_NODE_ROUTES_WRITE_QUERY_H
 
-#include <stdbool.h>
-
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/ring/config.h"

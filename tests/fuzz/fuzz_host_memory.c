@@ -9,7 +9,7 @@
 #include "common/host/memory.h"
 #include "tests/fuzz/fuzz.h"
 
-__typeof__(fopen) __real_fopen64, __wrap_fopen64;
+typeof(fopen) __real_fopen64, __wrap_fopen64;
 
 static struct buf contents;
 

@@ -101,8 +101,8 @@ struct op *__wrap_client_write(struct client *c, const struct write_args *args, 
 static enum delta_use delta_use;
 static unsigned n_expanded, n_without_origin;
 
-__typeof__(encoding_for_write) __wrap_encoding_for_write;
-__typeof__(staging_expand) __real_staging_expand, __wrap_staging_expand;
+typeof(encoding_for_write) __wrap_encoding_for_write;
+typeof(staging_expand) __real_staging_expand, __wrap_staging_expand;
 
 enum delta_use __wrap_encoding_for_write(const struct health *h, struct span key, uint64_t now_us,
                                          size_t n_changes)

@@ -26,8 +26,8 @@ enum wrong_clocks { WRONG_MINORITY, WRONG_MAJORITY };
 
 static enum planted planted;
 
-__typeof__(cluster_time_read) __real_cluster_time_read, __wrap_cluster_time_read;
-__typeof__(era_follow_time) __real_era_follow_time, __wrap_era_follow_time;
+typeof(cluster_time_read) __real_cluster_time_read, __wrap_cluster_time_read;
+typeof(era_follow_time) __real_era_follow_time, __wrap_era_follow_time;
 
 struct time_reading __wrap_cluster_time_read(struct cluster_time *t, struct clock *own)
 {

@@ -28,10 +28,10 @@
 static enum { HONEST, NO_PAUSE, ONE_VIEW, NOTHING_FIXED, BLOCKS_NOT_HELD } planted;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(cuts_check_unpaused) __real_cuts_check_unpaused, __wrap_cuts_check_unpaused;
-__typeof__(cuts_hold_blocks) __real_cuts_hold_blocks, __wrap_cuts_hold_blocks;
-__typeof__(cut_is_covered) __real_cut_is_covered, __wrap_cut_is_covered;
-__typeof__(cut_scan_unsettled) __real_cut_scan_unsettled, __wrap_cut_scan_unsettled;
+typeof(cuts_check_unpaused) __real_cuts_check_unpaused, __wrap_cuts_check_unpaused;
+typeof(cuts_hold_blocks) __real_cuts_hold_blocks, __wrap_cuts_hold_blocks;
+typeof(cut_is_covered) __real_cut_is_covered, __wrap_cut_is_covered;
+typeof(cut_scan_unsettled) __real_cut_scan_unsettled, __wrap_cut_scan_unsettled;
 
 int __wrap_cuts_check_unpaused(struct replica_request *rq)
 {

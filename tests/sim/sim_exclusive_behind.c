@@ -75,11 +75,11 @@ struct run {
 static struct run *current;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(client_list) __real_client_list, __wrap_client_list;
-__typeof__(present_put_end) __real_present_put_end, __wrap_present_put_end;
-__typeof__(redo_outcome) __real_redo_outcome, __wrap_redo_outcome;
-__typeof__(seals_found_absent) __real_seals_found_absent, __wrap_seals_found_absent;
-__typeof__(write_begin) __real_write_begin, __wrap_write_begin;
+typeof(client_list) __real_client_list, __wrap_client_list;
+typeof(present_put_end) __real_present_put_end, __wrap_present_put_end;
+typeof(redo_outcome) __real_redo_outcome, __wrap_redo_outcome;
+typeof(seals_found_absent) __real_seals_found_absent, __wrap_seals_found_absent;
+typeof(write_begin) __real_write_begin, __wrap_write_begin;
 
 void __wrap_present_put_end(struct replica *r, const struct present *before,
                             struct present_put *put)

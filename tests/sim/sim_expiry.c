@@ -37,10 +37,10 @@ static enum planted {
 
 static unsigned n_rows_listed;
 
-__typeof__(cluster_time_read) __real_cluster_time_read, __wrap_cluster_time_read;
-__typeof__(write_begin) __real_write_begin, __wrap_write_begin;
-__typeof__(expiries_note) __real_expiries_note, __wrap_expiries_note;
-__typeof__(expiries_list) __real_expiries_list, __wrap_expiries_list;
+typeof(cluster_time_read) __real_cluster_time_read, __wrap_cluster_time_read;
+typeof(write_begin) __real_write_begin, __wrap_write_begin;
+typeof(expiries_note) __real_expiries_note, __wrap_expiries_note;
+typeof(expiries_list) __real_expiries_list, __wrap_expiries_list;
 
 struct time_reading __wrap_cluster_time_read(struct cluster_time *t, struct clock *own)
 {

@@ -35,9 +35,9 @@ static enum { HONEST, ID_UNCHECKED, ID_KEPT, HOME_UNSOUGHT, LEFTOVERS_IGNORED } 
 static unsigned n_removed_soon;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(record_has_link) __real_record_has_link, __wrap_record_has_link;
-__typeof__(effect_apply) __real_effect_apply, __wrap_effect_apply;
-__typeof__(repair_tombstone) __real_repair_tombstone, __wrap_repair_tombstone;
+typeof(record_has_link) __real_record_has_link, __wrap_record_has_link;
+typeof(effect_apply) __real_effect_apply, __wrap_effect_apply;
+typeof(repair_tombstone) __real_repair_tombstone, __wrap_repair_tombstone;
 bool __real_read_seek_home(void *rd), __wrap_read_seek_home(void *rd);
 bool __real_dangling_remove_soon(struct client *c, struct span key, const void *d);
 bool __wrap_dangling_remove_soon(struct client *c, struct span key, const void *d);

@@ -24,7 +24,7 @@
 static uint32_t page_limit; /* of KEYS, so that a few keys take several pages; 0: the product's */
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(message_encode) __real_message_encode, __wrap_message_encode;
+typeof(message_encode) __real_message_encode, __wrap_message_encode;
 
 void __wrap_message_encode(struct buf *out, const struct message *m)
 {

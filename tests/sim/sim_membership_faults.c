@@ -48,12 +48,12 @@ static enum fault {
 static enum layout_phase held_phase; /* the nodes do not end this one */
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(layout_advance) __real_layout_advance, __wrap_layout_advance;
-__typeof__(promises_enter_epoch) __real_promises_enter_epoch, __wrap_promises_enter_epoch;
-__typeof__(placement_quorum) __real_placement_quorum, __wrap_placement_quorum;
-__typeof__(placement_is_settled) __real_placement_is_settled, __wrap_placement_is_settled;
-__typeof__(replica_erase) __real_replica_erase, __wrap_replica_erase;
-__typeof__(census_verdict) __real_census_verdict, __wrap_census_verdict;
+typeof(layout_advance) __real_layout_advance, __wrap_layout_advance;
+typeof(promises_enter_epoch) __real_promises_enter_epoch, __wrap_promises_enter_epoch;
+typeof(placement_quorum) __real_placement_quorum, __wrap_placement_quorum;
+typeof(placement_is_settled) __real_placement_is_settled, __wrap_placement_is_settled;
+typeof(replica_erase) __real_replica_erase, __wrap_replica_erase;
+typeof(census_verdict) __real_census_verdict, __wrap_census_verdict;
 
 int __wrap_layout_advance(const struct layout *l, struct layout **out, struct err *why)
 {

@@ -32,8 +32,8 @@ static const char *const first_tree[N_DIRS] = {"a/", "a/s/", "a/s/t/", "b/", "c/
 static enum { HONEST, INNER_MOVES_IGNORED, OTHER_CLAIMS_IGNORED } planted;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(entry_next) __real_entry_next, __wrap_entry_next;
-__typeof__(survey_move) __real_survey_move, __wrap_survey_move;
+typeof(entry_next) __real_entry_next, __wrap_entry_next;
+typeof(survey_move) __real_survey_move, __wrap_survey_move;
 
 int __wrap_entry_next(struct cursor *c, struct entry *out)
 {

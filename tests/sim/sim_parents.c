@@ -32,9 +32,9 @@ enum planted { NOTHING, WRITERS_SKIP_PARENTS, PASS_SKIPS_KEYS, TOMBSTONES_ARE_DR
 static enum planted planted;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(write_has_parents) __real_write_has_parents, __wrap_write_has_parents;
-__typeof__(key_parent) __real_key_parent, __wrap_key_parent;
-__typeof__(parents_protect) __real_parents_protect, __wrap_parents_protect;
+typeof(write_has_parents) __real_write_has_parents, __wrap_write_has_parents;
+typeof(key_parent) __real_key_parent, __wrap_key_parent;
+typeof(parents_protect) __real_parents_protect, __wrap_parents_protect;
 
 bool __wrap_write_has_parents(struct write_op *w)
 {

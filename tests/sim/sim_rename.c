@@ -38,10 +38,10 @@ static enum {
 static unsigned n_spliced, n_not_spliced;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(record_outcome) __real_record_outcome, __wrap_record_outcome;
-__typeof__(outcomes_get) __real_outcomes_get, __wrap_outcomes_get;
-__typeof__(receipts_confirm) __real_receipts_confirm, __wrap_receipts_confirm;
-__typeof__(intent_clear_soon) __real_intent_clear_soon, __wrap_intent_clear_soon;
+typeof(record_outcome) __real_record_outcome, __wrap_record_outcome;
+typeof(outcomes_get) __real_outcomes_get, __wrap_outcomes_get;
+typeof(receipts_confirm) __real_receipts_confirm, __wrap_receipts_confirm;
+typeof(intent_clear_soon) __real_intent_clear_soon, __wrap_intent_clear_soon;
 bool __real_splice_value(void *rq), __wrap_splice_value(void *rq);
 
 bool __wrap_splice_value(void *rq)

@@ -111,10 +111,10 @@ static struct run *current;
 static enum { HONEST, NO_JOURNAL, NO_CONDITIONS, EARLY_BARRIER, STAYS_COMPLETE } planted;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(journal_decode) __real_journal_decode, __wrap_journal_decode;
-__typeof__(redo_outcome) __real_redo_outcome, __wrap_redo_outcome;
-__typeof__(keycache_try_barrier) __real_keycache_try_barrier, __wrap_keycache_try_barrier;
-__typeof__(present_put_end) __real_present_put_end, __wrap_present_put_end;
+typeof(journal_decode) __real_journal_decode, __wrap_journal_decode;
+typeof(redo_outcome) __real_redo_outcome, __wrap_redo_outcome;
+typeof(keycache_try_barrier) __real_keycache_try_barrier, __wrap_keycache_try_barrier;
+typeof(present_put_end) __real_present_put_end, __wrap_present_put_end;
 
 int __wrap_journal_decode(struct span table, struct pinned *stored, struct redo_set *set)
 {

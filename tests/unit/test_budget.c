@@ -25,10 +25,10 @@ static struct budget *budget;
 static const struct bg_type *task;
 static uint64_t now_us, due_us;
 
-__typeof__(bg_task_start) __wrap_bg_task_start;
-__typeof__(bg_task_wake) __wrap_bg_task_wake;
-__typeof__(exchange_slow_us) __wrap_exchange_slow_us;
-__typeof__(exchange_shed) __wrap_exchange_shed;
+typeof(bg_task_start) __wrap_bg_task_start;
+typeof(bg_task_wake) __wrap_bg_task_wake;
+typeof(exchange_slow_us) __wrap_exchange_slow_us;
+typeof(exchange_shed) __wrap_exchange_shed;
 
 int __wrap_bg_task_start(struct bg_task *t, const struct bg_type *type, void *arg)
 {

@@ -23,8 +23,8 @@ static void on_done(void *result, int err, const struct err *why)
 
 /* The simulation's client stands in for the node's cluster. */
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(cluster_now) __wrap_cluster_now;
-__typeof__(cluster_run) __wrap_cluster_run;
+typeof(cluster_now) __wrap_cluster_now;
+typeof(cluster_run) __wrap_cluster_run;
 
 struct time_reading __wrap_cluster_now(struct cluster *c)
 {

@@ -36,7 +36,7 @@ static struct store_ops real_ops, hooked_ops;
 static struct rig *rig;
 static bool is_backing_up;
 
-__typeof__(cuts_hold_blocks) __real_cuts_hold_blocks, __wrap_cuts_hold_blocks;
+typeof(cuts_hold_blocks) __real_cuts_hold_blocks, __wrap_cuts_hold_blocks;
 
 bool __wrap_cuts_hold_blocks(const struct cuts *c)
 {

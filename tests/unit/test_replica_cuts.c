@@ -116,7 +116,7 @@ static struct {
 } race;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(promises_lock_all) __real_promises_lock_all, __wrap_promises_lock_all;
+typeof(promises_lock_all) __real_promises_lock_all, __wrap_promises_lock_all;
 
 void __wrap_promises_lock_all(struct promises *p)
 {

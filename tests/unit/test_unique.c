@@ -73,7 +73,7 @@ static struct {
     struct handle *opened;
 } rival;
 
-__typeof__(inode_activate) __real_inode_activate, __wrap_inode_activate;
+typeof(inode_activate) __real_inode_activate, __wrap_inode_activate;
 
 bool __wrap_inode_activate(struct inode_table *t, struct inode *in)
 {

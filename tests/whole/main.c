@@ -86,7 +86,7 @@ unsigned __wrap_transition_check(const unsigned *table, unsigned from, unsigned 
     return __real_transition_check(table, from, to, file);
 }
 
-static _Noreturn void end_run(int code)
+[[noreturn]] static void end_run(int code)
 {
     (void)fflush(out);
     _Exit(code);
@@ -111,7 +111,7 @@ static void on_abort(int sig)
     end_run(EXIT_FAILURE);
 }
 
-static _Noreturn void run_seed(uint64_t seed, const char *dir)
+[[noreturn]] static void run_seed(uint64_t seed, const char *dir)
 {
     struct rng rng = {seed};
     struct vt_opts opts = {seed, .limit_us = RUN_LIMIT_US, on_log, on_failure};

@@ -24,12 +24,12 @@
 #define LOOK_AHEAD_UNITS 8192u
 #define SMALL_BATCH_BLOCKS 8u /* these are never relayed */
 
-_Static_assert((FLUSH_DATA_BLOCKS * BLOCK_LEN_MAX) + (FLUSH_BLOCKS + BLOCK_LEVEL_MAX) *
-                                                         sizeof(struct block_ref) *
-                                                         (BLOCK_FANOUT + 3) <=
-                   BLOCK_LIST_LEN_MAX,
-               "a batch fits a message");
-_Static_assert(FLUSH_BLOCKS + BLOCK_LEVEL_MAX <= DELTA_BLOCKS_MAX, "and a delta list");
+static_assert((FLUSH_DATA_BLOCKS * BLOCK_LEN_MAX) + (FLUSH_BLOCKS + BLOCK_LEVEL_MAX) *
+                                                        sizeof(struct block_ref) *
+                                                        (BLOCK_FANOUT + 3) <=
+                  BLOCK_LIST_LEN_MAX,
+              "a batch fits a message");
+static_assert(FLUSH_BLOCKS + BLOCK_LEVEL_MAX <= DELTA_BLOCKS_MAX, "and a delta list");
 
 /* A subtree of the new value. */
 struct unit {

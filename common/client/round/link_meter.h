@@ -6,7 +6,6 @@
 #ifndef KVFS_COMMON_CLIENT_ROUND_LINK_METER_H
 #define KVFS_COMMON_CLIENT_ROUND_LINK_METER_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define LINK_METER_PERIOD_US 15000000U /* a call counts for one or two such periods */

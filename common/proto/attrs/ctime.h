@@ -8,7 +8,6 @@
 #ifndef KVFS_COMMON_PROTO_ATTRS_CTIME_H
 #define KVFS_COMMON_PROTO_ATTRS_CTIME_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* With more, HTTP's date conditions would miss a lagging writer, which they detect by its ctime. */

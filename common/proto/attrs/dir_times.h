@@ -9,7 +9,6 @@
 #ifndef KVFS_COMMON_PROTO_ATTRS_DIR_TIMES_H
 #define KVFS_COMMON_PROTO_ATTRS_DIR_TIMES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Shorter than any call, and a prime, so that a coarse clock does not favour its multiples. */

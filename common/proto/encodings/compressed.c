@@ -16,7 +16,7 @@
 /* Idle contexts of each kind. They take 1 MiB in all, however many threads have used one. */
 #define N_SPARES 4U
 
-_Static_assert(BLOCK_LEN_MAX <= UINT16_MAX, "the trailer has the plain length");
+static_assert(BLOCK_LEN_MAX <= UINT16_MAX, "the trailer has the plain length");
 
 static _Atomic(void *) spare_compressors[N_SPARES], spare_expanders[N_SPARES];
 

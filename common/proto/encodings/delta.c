@@ -11,8 +11,8 @@
 #define N_SLOTS 64U
 #define SECTOR_LEN (BLOCK_LEN_MAX / N_SLOTS)
 
-_Static_assert(N_SLOTS == BLOCK_FANOUT, "each reference of an index block is a slot");
-_Static_assert(PART_LEN == 2 * SECTOR_LEN, "a part is two slots");
+static_assert(N_SLOTS == BLOCK_FANOUT, "each reference of an index block is a slot");
+static_assert(PART_LEN == 2 * SECTOR_LEN, "a part is two slots");
 
 /* The bytes of one slot in a block of some length. */
 struct slot {

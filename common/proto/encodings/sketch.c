@@ -31,8 +31,8 @@
 #define PRIME64_5 UINT64_C(0x27D4EB2F165667C5)
 #define PRIME_MX1 UINT64_C(0x165667919E3779F9)
 
-_Static_assert(N_PARTS == 32, "a mask has one bit for each part");
-_Static_assert(SKETCH_LEN == N_PARTS * STRIPE_LEN, "a part has one summand for each lane");
+static_assert(N_PARTS == 32, "a mask has one bit for each part");
+static_assert(SKETCH_LEN == N_PARTS * STRIPE_LEN, "a part has one summand for each lane");
 
 static uint64_t word_at(const uint8_t *bytes, size_t i)
 {

@@ -6,8 +6,6 @@
 #ifndef KVFS_NODE_REPLICA_TABLES_DEAD_RANGES_H
 #define KVFS_NODE_REPLICA_TABLES_DEAD_RANGES_H
 
-#include <stdbool.h>
-
 #include "common/base/buf.h"
 #include "common/base/list.h"
 #include "node/replica/tables/sections.h"

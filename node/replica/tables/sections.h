@@ -6,8 +6,6 @@
 #ifndef KVFS_NODE_REPLICA_TABLES_SECTIONS_H
 #define KVFS_NODE_REPLICA_TABLES_SECTIONS_H
 
-#include <stdbool.h>
-
 #include "common/base/buf.h"
 
 #define SECTION_KEYS 64U

@@ -11,8 +11,6 @@
 #ifndef KVFS_NODE_REPLICA_TABLES_SESSIONS_H
 #define KVFS_NODE_REPLICA_TABLES_SESSIONS_H
 
-#include <stdbool.h>
-
 #include "common/base/clock.h"
 
 #define SLEEP_MAX_S (72U * 3600) /* a weekend */

@@ -5,7 +5,6 @@
 #ifndef KVFS_NODE_REPLICA_TABLES_WALK_COST_H
 #define KVFS_NODE_REPLICA_TABLES_WALK_COST_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define WALK_CHEAP_LEN (32u << 20)

@@ -10,9 +10,9 @@
 #define SIZE_BITS 41U
 #define RUN_COUNT_MAX 127U
 
-_Static_assert(VALUE_SIZE_LIMIT >> SIZE_BITS == 0, "a part's size fits");
-_Static_assert(32 + PARTS_MAX * RUN_LEN + PART_CHECKSUMS_LEN_MAX <= ATTR_VALUE_LEN_MAX,
-               "the table fits if no two sizes are equal");
+static_assert(VALUE_SIZE_LIMIT >> SIZE_BITS == 0, "a part's size fits");
+static_assert(32 + PARTS_MAX * RUN_LEN + PART_CHECKSUMS_LEN_MAX <= ATTR_VALUE_LEN_MAX,
+              "the table fits if no two sizes are equal");
 
 struct run {
     unsigned count;

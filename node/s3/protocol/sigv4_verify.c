@@ -140,7 +140,7 @@ static bool hmac(struct span key, struct span text, uint8_t out[SHA256_LEN])
 /* A client's requests share their key for a day, and deriving it costs more than all the rest. */
 static bool derive_key(const char *secret, struct span scope, uint8_t out[SHA256_LEN])
 {
-    static _Thread_local struct {
+    static thread_local struct {
         char input[sizeof("AWS4/") + SECRET_KEY_SIZE + SIGV4_REGION_MAX + 32];
         uint8_t key[SHA256_LEN];
     } last;

@@ -8,7 +8,7 @@
 
 /* Blocks in a script that moves their bytes. Redis serves nobody else while it runs. */
 #define BATCH_MAX 32u
-_Static_assert(2 * BATCH_MAX <= REDIS_ARGS_MAX, "a reference and its bytes for each block");
+static_assert(2 * BATCH_MAX <= REDIS_ARGS_MAX, "a reference and its bytes for each block");
 
 static int run_on_refs(struct redis_pool *p, enum redis_script script, const struct block_ref *refs,
                        size_t n, struct redis_reply **out)

@@ -5,7 +5,6 @@
 #ifndef KVFS_TESTS_LIB_MODELS_NAMESPACE_H
 #define KVFS_TESTS_LIB_MODELS_NAMESPACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

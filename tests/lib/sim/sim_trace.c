@@ -17,7 +17,7 @@ static bool is_on(void)
 }
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__attribute__((format(printf, 2, 3))) __typeof__(log_event) __wrap_log_event;
+__attribute__((format(printf, 2, 3))) typeof(log_event) __wrap_log_event;
 
 void __wrap_log_event(enum log_event event, const char *fmt, ...)
 {

@@ -11,7 +11,7 @@
 /* The switch for programs that link flat_writer.c. Others define the __wrap_ function. */
 extern bool writes_flat_values;
 
-__typeof__(stage_for_write) __real_stage_for_write, __wrap_stage_for_write;
+typeof(stage_for_write) __real_stage_for_write, __wrap_stage_for_write;
 
 /* Takes the place of stage_for_write(). */
 static inline struct op *flatten_for_write(struct op *write, op_done_fn *done, void *arg)

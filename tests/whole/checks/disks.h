@@ -2,8 +2,6 @@
 #ifndef KVFS_TESTS_WHOLE_CHECKS_DISKS_H
 #define KVFS_TESTS_WHOLE_CHECKS_DISKS_H
 
-#include <stdbool.h>
-
 /* Each key must soon be intact and equal on all its replicas, and on no other node. */
 void await_repair(void);
 /* While one mount holds one lock, all other locks and leases must go. */

@@ -2,8 +2,6 @@
 #ifndef KVFS_TESTS_WHOLE_CHECKS_VERDICT_H
 #define KVFS_TESTS_WHOLE_CHECKS_VERDICT_H
 
-#include <stdbool.h>
-
 enum guarantee {
     /* Those of the README: */
     DURABLE,
@@ -34,7 +32,7 @@ extern const char *const guarantee_names[N_GUARANTEES];
     (verdict_count(guarantee), (holds) ? (void)0 : violate(guarantee, __VA_ARGS__))
 
 void verdict_count(enum guarantee g);
-_Noreturn void violate(enum guarantee g, const char *fmt, ...)
+[[noreturn]] void violate(enum guarantee g, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
 
 #endif

@@ -2,8 +2,6 @@
 #ifndef KVFS_TESTS_WHOLE_FAULTS_FAULTS_H
 #define KVFS_TESTS_WHOLE_FAULTS_FAULTS_H
 
-#include <stdbool.h>
-
 enum fault_trait {
     NEEDS_MAJORITY = 1, /* it affects several nodes, or every link */
     DELAYS_LONG = 2,    /* it can hold a client's write back, or misdate it, by many seconds */

@@ -3,6 +3,6 @@
 #define KVFS_TESTS_WHOLE_SCHED_REPLACES_H
 
 /* Callers in other files get __wrap_NAME, and __real_NAME is the original. */
-#define REPLACES(name) __typeof__(name) __real_##name, __wrap_##name
+#define REPLACES(name) typeof(name) __real_##name, __wrap_##name
 
 #endif

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <poll.h>
 #include <pthread.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
@@ -200,12 +201,12 @@ REPLACES(_exit);
 void __wrap__exit(int code)
 {
     vt_end(vt_process(), code);
-    __builtin_unreachable();
+    unreachable();
 }
 
 /* --- calls that would block the real thread, or leave the simulation --- */
 
-static _Noreturn void refuse(const char *call)
+[[noreturn]] static void refuse(const char *call)
 {
     vt_fail("thread %s calls %s(), which is not simulated", thread_self()->name, call);
 }

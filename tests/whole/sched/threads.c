@@ -23,9 +23,9 @@ struct semaphore {
     struct vt_queue waiters;
 };
 
-_Static_assert(sizeof(struct mutex) <= sizeof(pthread_mutex_t), "it fits");
-_Static_assert(sizeof(struct vt_queue) <= sizeof(pthread_cond_t), "it fits");
-_Static_assert(sizeof(struct semaphore) <= sizeof(sem_t), "it fits");
+static_assert(sizeof(struct mutex) <= sizeof(pthread_mutex_t), "it fits");
+static_assert(sizeof(struct vt_queue) <= sizeof(pthread_cond_t), "it fits");
+static_assert(sizeof(struct semaphore) <= sizeof(sem_t), "it fits");
 
 /* --- threads --- */
 

@@ -77,7 +77,7 @@ extern struct rng vt_rng; /* the only source of chance in a run */
 void vt_run(const struct vt_opts *opts, vt_thread_fn *fn, void *arg);
 /* After vt_run(): continues the run and its other threads, with fn as the first thread. */
 void vt_run_more(vt_thread_fn *fn, void *arg);
-_Noreturn void vt_fail(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
+[[noreturn]] void vt_fail(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
 /* --- processes --- */
 

@@ -18,7 +18,7 @@ static const struct workload *const table[] = {
 };
 
 #define N_WORKLOADS (sizeof(table) / sizeof(table[0]))
-_Static_assert(N_WORKLOADS <= WORKLOADS_MAX, "each has a model in each area");
+static_assert(N_WORKLOADS <= WORKLOADS_MAX, "each has a model in each area");
 
 static unsigned lingering; /* per mille of the calls of linger(), which wait */
 
