@@ -50,6 +50,7 @@ run_linter() {
     clang-format) "$@" --dry-run --Werror ;;
     clang-tidy)
         read -ra flags < <(pkg-config --cflags fuse3 hiredis libcurl libmicrohttpd)
+        flags=("${flags[@]/#-I/-isystem}")
         generated=$(mktemp -d)
         protoc-c --c_out="$generated" csi/plugin/*.proto || status=1
         flags+=(-isystem "$generated" -xc -std=gnu23 -I. -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64)

@@ -90,7 +90,9 @@ static void clearing_step(struct job *job)
                                .thrifty = true,
                                .one_try = cl->phase == CLEAR_TRY};
 
-    switch (outcomes_get(c->opts.outcomes, cl->ref).cleared ? CLEAR_DONE : cl->phase) {
+    if (outcomes_get(c->opts.outcomes, cl->ref).cleared)
+        cl->phase = CLEAR_DONE;
+    switch (cl->phase) {
     case CLEAR_PAUSE:
         cl->phase = CLEAR_CHECK;
         op_wake_at(&job->op, transport_now_us(c->opts.transport) + CLEAR_PAUSE_US);
