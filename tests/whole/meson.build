@@ -31,7 +31,7 @@ foreach name, source : {'kvnode': 'node/main.c', 'kvfs': 'fs/main.c', 'kvctl': '
 endforeach
 # The pump keeps a thread-local variable across waits; see sched/vt.c.
 whole_programs += static_library('whole_pump', meson.project_source_root() / 'fs/ops/ops_pump.c',
-  c_args: '-D_Thread_local=__attribute__((section("vt_locals")))', dependencies: [common, fuse3_headers])
+  c_args: '-Dthread_local=__attribute__((section("vt_locals")))', dependencies: [common, fuse3_headers])
 
 sim_whole = executable('sim_whole', whole_sources['rest'], link_whole: whole_programs, link_with: fs_process_lib,
   link_args: whole_link_args['rest'], dependencies: [whole_base, fs_core, ctl_core, fuse3.as_system()],
