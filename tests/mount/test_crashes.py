@@ -13,7 +13,7 @@ import subprocess
 import pytest
 
 import platforms
-from kvtest import Mount, is_mounted, wait_feed, wait_until
+from kvtest import Mount, is_frozen, is_mounted, wait_feed, wait_until
 
 pytestmark = pytest.mark.root
 LIMIT_S = 30
@@ -47,6 +47,7 @@ def stuck(cluster, make_mount):
     for name in "name", "file":
         os.stat(mount.path / "d" / name)
     mount.sigstop()
+    wait_until(lambda: is_frozen(mount.proc.pid), LIMIT_S, "all threads of the mount are stopped")
     assert cluster.http("DELETE", "/kv/d/name/").status == 204
     for node in range(2, cluster.n + 1):
         cluster.sigstop(node)
