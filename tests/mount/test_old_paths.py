@@ -102,10 +102,14 @@ def test_opendir_fails_after_one_timeout_in_an_outage(cluster, make_mount, stack
 
 @pytest.fixture
 def deep_tree(cluster, there):
+    """Its times are stored, so none reaches a parent during the test."""
     for directory in "left/old", "right":
         (there / directory).mkdir(parents=True)
+    (there / "left/old/log").write_bytes(b"moved")
+    subprocess.run(["sync", there / "left", there / "left/old"], check=True)
+    stored_ns = (there / "left/old").stat().st_mtime_ns
     cluster.http("PUT", f"/kv/left/old/{DEEP_KEY}", b"")
-    cluster.http("PUT", "/kv/left/old/log", b"moved")
+    wait_until(lambda: (there / "left/old").stat().st_mtime_ns > stored_ns, 60, "the node has stored the PUT's time")
 
 
 def rename_slowly(wire, top):
