@@ -21,6 +21,8 @@ OPTIONS = {
                     f"include_if_exists='{PROGRAM_OPTIONS}'",
 }
 SUMMARY = re.compile(r"^SUMMARY: (.*)", re.M)
+# LeakSanitizer first tries ptrace in a child. If it cannot wait, as when SIGCHLD is ignored, it warns and goes on.
+FAILED_PROBE = re.compile(r"==\d+==WARNING: ptrace appears to be blocked .*\n==\d+==Child exited with signal \d+\.\n")
 BARE_ADDRESS = re.compile(r"^( +#\d+|SUMMARY: ThreadSanitizer: [^(\n]*) \((/.*)\+(0x[0-9a-f]+)\).*", re.M)
 
 
@@ -37,7 +39,7 @@ class Reports:
         """Returns the text of each report, and removes the directory."""
         texts = [path.read_text(errors="replace") for path in sorted(self.directory.iterdir())]
         shutil.rmtree(self.directory)
-        return [symbolized(text) for text in texts]
+        return [symbolized(text) for text in texts if not FAILED_PROBE.fullmatch(text)]
 
 
 def symbolized(report):

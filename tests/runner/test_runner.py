@@ -16,6 +16,7 @@ from sanitizers import OPTIONS
 PLANTED = r"""
 #include <limits.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -46,6 +47,10 @@ int main(int argc, char **argv)
             usleep(1000);
         shared++;
     }
+    for (int i = 0; strcmp(argv[1], "leak") == 0 && i < 100; i++)
+        freed = malloc(1);
+    if (strcmp(argv[1], "leak") == 0 || strcmp(argv[1], "exit") == 0)
+        return signal(SIGCHLD, SIG_IGN) == SIG_ERR;
     puts("ready");
     fflush(stdout);
     pause();
@@ -99,6 +104,12 @@ def test_a_report_fails_a_test_that_has_passed(tmp_path, sanitizers, fault, find
 @pytest.mark.parametrize("sanitizers", ["address,undefined", "thread"])
 def test_a_killed_process_without_a_report_is_no_failure(tmp_path, sanitizers):
     assert run(tmp_path, planted_node(tmp_path, sanitizers, "none")).finish() == 0
+
+
+@pytest.mark.parametrize("fault, n_failures", [("exit", 0), ("leak", 1)])
+def test_a_program_that_ignores_sigchld_fails_only_if_it_leaks(tmp_path, fault, n_failures):
+    failures = run(tmp_path, planted_node(tmp_path, "address,undefined", fault)).failures
+    assert ["leaked in" in failure for failure in failures] == [True] * n_failures
 
 
 def test_a_node_under_tsan_starts_no_symbolizer_and_its_report_names_functions(tmp_path, monkeypatch):
