@@ -29,14 +29,22 @@ else
 fi
 shift
 
+# mirror_of LABEL SUFFIX - prints a line of sources.list for the suite with that suffix, if this system has such a mirror.
+mirror_of() {
+    apt-get indextargets --format "deb \$(REPO_URI) $suite$2 main" 'Origin: Debian' "Label: $1" | sort -u | head -n 1
+}
+
 if [ ! -d "$image" ]; then
-    # shellcheck disable=SC2016 # apt expands it
-    mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' 'Label: Debian' | sort -u | head -n 1)
-    # That mirror may be a snapshot, so the chroot judges its age as this system's apt does.
+    mapfile -t mirrors < <(mirror_of Debian '')
+    # Debian 12 has Clang 22 only among its security updates. Without any mirror, mmdebstrap adds those itself.
+    if [[ $suite == bookworm && ${#mirrors[@]} -gt 0 ]]; then
+        mapfile -t -O 1 mirrors < <(mirror_of Debian-Security -security)
+    fi
+    # A mirror may be a snapshot, so the chroot judges its age as this system's apt does.
     mapfile -t apt_options < <(apt-config dump --format='--aptopt=%f "%v"%n' Acquire::Check-Valid-Until)
     mkdir -p "$(dirname "$image")"
     unshare --mount mmdebstrap --quiet --variant=apt --dpkgopt=force-unsafe-io "${apt_options[@]}" \
-        "${contents[@]}" "$suite" "$image.$$" ${mirror:+"$mirror"} </dev/null >&2
+        "${contents[@]}" "$suite" "$image.$$" "${mirrors[@]}" </dev/null >&2
     mv "$image.$$" "$image"
 fi
 
