@@ -308,7 +308,8 @@ def test_a_long_append_and_another_writer_take_turns(cluster):
         with open(mount.path / "log", "ab", buffering=0) as log:
             log.writelines(records)
 
-    records, lines = [bytes([ord("A") + i]) * 150_001 for i in range(36)], []
+    # Random bytes, since text would be compressed, and cross the link at once.
+    records, lines = [os.urandom(150_001).replace(b"\n", b" ") for _ in range(36)], []
     put(cluster, "log", b"")
     cluster.machines.limit(CLIENT, 10)
     mount = cluster.mount_on_client()
