@@ -44,10 +44,12 @@ def test_a_new_disk_gets_each_byte_once_and_reads_none_back(cluster, n_files, si
     values, stored = fill(cluster, n_files, size)
     cluster.stop(2)
     cluster.wipe(2)
-    before = served(cluster, 1) + served(cluster, 3)
+    before = {i: served(cluster, i) for i in (1, 3)}
     cluster.start(2)
     await_recovery(cluster, 2)
-    assert stored <= served(cluster, 1) + served(cluster, 3) - before < 1.25 * stored
+    sent = [served(cluster, i) - earlier for i, earlier in before.items()]
+    assert stored <= sum(sent) and max(sent) < 1.25 * stored  # a hedged FETCH gets a block from both
+    assert stored <= cluster.repair(2)["bytes_copied"] < 1.25 * stored
     assert served(cluster, 2) < 0.25 * stored
     assert_has_first_snapshot(cluster, 2, values)
 
