@@ -1,5 +1,5 @@
 /* cluster_move.c - waiting for the move of a directory. */
-#include "common/cluster/cluster.h"
+#include "common/cluster/cluster_move.h"
 
 static struct op *start_await(struct client *c, void *args, op_done_fn *done, void *arg)
 {
@@ -12,4 +12,17 @@ int cluster_await_move(struct cluster *c, const struct await_args *args, struct 
     struct await_args copy = *args;
 
     return cluster_run(c, start_await, &copy, w, why);
+}
+
+struct op *cluster_start_move_check(struct client *c, void *ctx, op_done_fn *done, void *arg)
+{
+    return client_check_moves(c, ctx, done, arg);
+}
+
+int cluster_check_moves(struct cluster *c, struct move_check *mc, struct waiter *w, struct err *why)
+{
+    int err = cluster_run(c, cluster_start_move_check, mc, w, why);
+
+    move_check_fini(mc); /* it may not have started */
+    return err;
 }

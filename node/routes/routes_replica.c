@@ -17,6 +17,7 @@
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
+#include "common/cluster/cluster_move.h"
 #include "common/io/relay.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/batch_frame.h"
@@ -35,6 +36,8 @@ struct raw {
     struct loop_job reading;    /* ends a request that takes long */
     uint64_t taken;             /* from the budget */
     struct read_args settle;
+    struct move_check moves;
+    struct run_args run;
     struct message fetch; /* of a STAGE with MSG_FROM, as is the next */
     struct ask_args pull;
     bool is_batch; /* the body goes into `batch`, and rq stays unused */
@@ -304,11 +307,37 @@ static void on_parents(void *arg, int err, const struct err *why)
     on_settled(arg, &(struct read_result){.err = err, .why = *why});
 }
 
+static void on_moves_checked(void *arg, int err, const struct err *why)
+{
+    struct raw *w = arg;
+    struct read_result res = {.err = err == -EBUSY ? 0 : err, .why = *why};
+
+    move_check_fini(&w->moves);
+    res.rec.rec = move_check_verdict(w->moves.met || err == -EBUSY);
+    on_settled(w, &res);
+}
+
+static void raw_check_moves(struct raw *w, struct span key)
+{
+    int err;
+
+    w->moves = (struct move_check){.role = AWAIT_IF_ABANDONED};
+    move_check_path(&w->moves, key);
+    w->run = (struct run_args){cluster_start_move_check, &w->moves};
+    err = cluster_run_async(w->task.service->cluster, &w->run, on_moves_checked, w);
+    if (err < 0)
+        on_moves_checked(w, err, &(struct err){""});
+}
+
 static void raw_settle(struct raw *w)
 {
     const struct message *m = replica_to_settle(w->rq);
     struct read_result res = {0};
 
+    if ((m->flags & MSG_SETTLE_MOVES) == MSG_SETTLE_MOVES) {
+        raw_check_moves(w, m->key);
+        return;
+    }
     w->settle = (struct read_args){.key = m->key, .raw = true, .resolve = m->flags & MSG_RESOLVE};
     res.err = m->flags & MSG_PARENTS
                   ? cluster_store_parents_async(w->task.service->cluster, &w->settle, on_parents, w)

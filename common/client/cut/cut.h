@@ -16,6 +16,7 @@
 #include "common/client/names/names.h"
 
 struct cut;
+struct move_check;
 
 /* Sets *out on success. */
 struct op *cut_open(struct client *c, struct span prefix, struct cut **out, op_done_fn *done,
@@ -24,6 +25,11 @@ struct op *cut_open(struct client *c, struct span prefix, struct cut **out, op_d
 struct op *cut_close(struct cut *cut, op_done_fn *done, void *arg);
 /* The same without waiting for the nodes. Accepts NULL. No operation may be using the cut. */
 void cut_free(struct cut *cut);
+/*
+ * Adds to a check (check.h) the moves that the cut has seen at, above or below its prefix. Unless
+ * the check then meets one, no move keeps a key elsewhere than the cut shows it. Any thread.
+ */
+void move_check_cut(struct move_check *mc, const struct cut *cut);
 
 struct cut_row {
     struct buf name; /* empty in a page of cut_scan() */

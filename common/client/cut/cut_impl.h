@@ -26,6 +26,7 @@ struct cut {
     struct cut_page disputed; /* likewise for other keys that aliases and intents have led to */
     struct cut_move *moves;
     size_t n_moves;
+    struct buf prefix;
 };
 
 /* Makes op->round, with a leg for each member for which cut->scratch is set. NULL: no memory. */

@@ -10,6 +10,7 @@
 
 #include <stdlib.h>
 
+#include "common/client/move/check.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/rename_note.h"
 
@@ -137,6 +138,21 @@ static int find_moves(struct cut *cut)
     return err;
 }
 
+void move_check_cut(struct move_check *mc, const struct cut *cut)
+{
+    bool is_denied = false;
+
+    for (size_t i = 0; i < cut->fixed.n; i++) {
+        const struct cut_row *row = &cut->fixed.rows[i];
+
+        is_denied |= cut_is_denied(&row->rec.rec);
+        if (marker_is_moving(buf_span(&row->key), &row->rec.rec))
+            move_check_seen(mc, buf_span(&row->key), row->rec.rec.version);
+    }
+    if (is_denied)
+        move_check_path(mc, buf_span(&cut->prefix));
+}
+
 /* --- the job ---------------------------------------------------------------------------------- */
 
 static void on_looked_up(void *arg, int err, const struct err *why)
@@ -171,7 +187,7 @@ static void planning_step(struct job *job)
 
     while (!queue_is_empty(&p->keys) && cut_fixed(p->cut, queue_first(&p->keys)) != NULL)
         queue_pop(&p->keys);
-    if (p->keys.keys.err < 0 || p->prefixes.keys.err < 0) {
+    if (p->keys.keys.err < 0 || p->prefixes.keys.err < 0 || p->cut->prefix.err < 0) {
         job_finish(job, -ENOMEM);
     } else if (!queue_is_empty(&p->keys)) {
         job_await(job,
@@ -205,6 +221,7 @@ struct op *cut_plan(struct cut *cut, struct span prefix, op_done_fn *done, void 
     if (p == NULL)
         return NULL;
     p->cut = cut;
+    buf_set(&cut->prefix, prefix);
     buf_bytes16(&p->prefixes.keys, prefix);
     for (size_t len = 1; len < prefix.len; len++)
         if (prefix.data[len - 1] == '/')

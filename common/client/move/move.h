@@ -8,6 +8,7 @@
  *   successor.c  gives the old name to a file
  *   survey.c   finds out how far a move has come
  *   await.c    waits for a move, and takes it over if it is abandoned
+ *   check.c    does so for many directories (check.h)
  */
 #ifndef KVFS_COMMON_CLIENT_MOVE_MOVE_H
 #define KVFS_COMMON_CLIENT_MOVE_MOVE_H

@@ -13,5 +13,10 @@ struct op *delegate_settle(struct op *parent, struct record_copy *out, op_done_f
 struct op *delegate_resolve(struct op *parent, op_done_fn *done, void *arg);
 /* Has a node run parents_store() for the key. */
 struct op *delegate_parents(struct op *parent, op_done_fn *done, void *arg);
+/*
+ * Has a node run client_check_moves() for the directories above the key, and replaces *out with its
+ * move_check_verdict(). The node responds as soon as it sees a move advance.
+ */
+struct op *delegate_moves(struct op *parent, struct record_copy *out, op_done_fn *done, void *arg);
 
 #endif
