@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "common/base/text.h"
+#include "common/client/keys/uploads.h"
 #include "common/proto/attrs/marker.h"
 #include "node/s3/core/bucket.h"
 #include "node/s3/core/calls.h"
@@ -126,6 +127,7 @@ struct removal {
     struct s3_request *rq;
     struct loop_job job;
     struct timespec forgotten; /* when no process remembers the bucket any more */
+    struct upload_sweep uploads;
 };
 
 static enum s3_code check_removal(struct s3_request *rq, struct err *why)
@@ -146,7 +148,9 @@ static void outlast_caches(struct s3_request *rq)
 {
     struct removal *r = rq->state;
 
-    *r = (struct removal){rq, {.fn = reply_when_forgotten}, clock_after_us(BUCKET_FRESH_US)};
+    r->rq = rq;
+    r->job.fn = reply_when_forgotten;
+    r->forgotten = clock_after_us(BUCKET_FRESH_US);
     workers_post(rq->s3->workers, &r->job);
 }
 
@@ -158,6 +162,20 @@ static int edit_marker(void *ctx, const struct record *cur, struct value value, 
     return marker_is_moving(rq->name.dir, cur) ? -EBUSY : s3_draft_deletion(rq, cur, next);
 }
 
+static void delete_marker(struct s3_request *rq)
+{
+    s3_write(rq, rq->name.dir, edit_marker, outlast_caches);
+}
+
+static struct op *abort_uploads(struct client *c, void *ctx, op_done_fn *done, void *arg)
+{
+    struct s3_request *rq = ctx;
+    struct removal *r = rq->state;
+
+    r->uploads = (struct upload_sweep){rq->name.dir, UPLOADS_ABORT, .id_max = 0};
+    return client_sweep_uploads(c, &r->uploads, done, arg);
+}
+
 static void remove_if_empty(struct s3_request *rq)
 {
     struct span first = rq->walk->n > 0 ? walk_name(rq->walk, 0) : (struct span){0};
@@ -166,7 +184,7 @@ static void remove_if_empty(struct s3_request *rq)
         s3_fail(rq, S3_BUCKET_NOT_EMPTY, "the bucket still has keys, such as %.*s", (int)first.len,
                 (const char *)first.data);
     else
-        s3_write(rq, rq->name.dir, edit_marker, outlast_caches);
+        s3_run(rq, abort_uploads, delete_marker);
 }
 
 static void find_first_key(struct s3_request *rq)
