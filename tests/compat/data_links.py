@@ -63,7 +63,7 @@ class Links(dataset.DataSet):
                 write_links_and_acls(mount)
                 eq(mount.stop(), 0)  # stores the times of directories
             kvctl(c, "snapshot", "create", SNAPSHOT)
-        dataset.delete_keys(c)
+        self.delete_keys(c)
         eq(c.http("POST", f"/kv/{LINKED[1]}?append", b"after the snapshot").status, 200)
         c.wait_same(dataset.describe_keys(c), 120, "all replicas agree")
         expected = dataset.describe(c)
@@ -74,6 +74,9 @@ class Links(dataset.DataSet):
         return {**expected, "tokens": {name: token for name, token in c.tokens.items() if token},
                 "credentials": credentials, "upload": upload, "objects": describe_objects(s3),
                 "file_etag": s3.call("HEAD", "data/files/script").headers["ETag"], "expiries": describe_expiries(c)}
+
+    def delete_keys(self, c):
+        dataset.delete_keys(c)
 
     def make_fixture(self, c):
         expected = self.fill(c)

@@ -8,16 +8,19 @@ import shutil
 import subprocess
 
 import bundles
+import compressed
 import doubts
 import jobs
 import other_rocksdb
 import repositories
+import tree_changes
 import wide_rings
 from archive import run
 from data_format1 import MissedDeletes
 from data_links import DueKey
 from data_quotas import KilledNodes, Quotas
 from data_ring import ChangedRing
+from data_stamps import StampedDirectories
 from data_tenancies import Tenancies
 from dataset import DataSet
 from kvtest import ROOT, Skip
@@ -75,6 +78,8 @@ RELEASES = (
     Release("0.8.0", "9cf2ea96", 3, Tenancies(), extras=(repositories, other_rocksdb)),
     Release("0.9.0", "23a2f2d2", 3, Tenancies(), extras=(bundles, repositories, jobs)),
     Release("0.10.0", "2ede1ab1", 3, Tenancies(), extras=(bundles, repositories, jobs)),
+    Release("0.11.0", "eacfc2b1", 3, StampedDirectories(),
+            extras=(bundles, repositories, jobs, compressed, tree_changes)),
 )
 LATEST = RELEASES[-1]
 

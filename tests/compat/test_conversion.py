@@ -15,7 +15,7 @@ from clusters import elastic
 from features import wire
 from kvctl import kvctl
 from kvtest import ROOT, need_fuse, soon
-from release import LATEST
+from release import RELEASES
 
 WIDE = with_data_of(lambda release: wide_rings in release.extras, stores=lambda _: mixed.CLUSTERS)
 
@@ -104,5 +104,7 @@ def test_the_programs_know_which_release_is_the_previous_one():
     this, previous = (tuple(map(int, re.search(rf"define RELEASE_{name} RELEASE\((\d+), (\d+)\)", header).groups()))
                       for name in ("THIS", "PREVIOUS"))
     version = re.search(r'KVFS_VERSION "(\d+)\.(\d+)', (ROOT / "common/proto/version.h").read_text()).groups()
-    assert tuple(map(int, LATEST.name.split(".")[:2])) == previous < this
+    before, latest = (tuple(map(int, release.name.split(".")[:2])) for release in RELEASES[-2:])
+    # A release joins this suite first, and both numbers are raised afterwards.
+    assert latest == previous < this or (before, latest) == (previous, this)
     assert tuple(map(int, version)) in (previous, this)

@@ -6,6 +6,7 @@ import pytest
 import archive
 import bundles
 import doubts
+import tree_changes
 from cases import with_data_of
 from kvctl import kvctl
 from clusters.s3 import OpenS3
@@ -48,3 +49,8 @@ def test_a_key_file_renews_its_certificate(release):
 @pytest.mark.parametrize("mark", doubts.MARKS)
 def test_a_mark_of_doubt_is_obeyed(release, mark):
     doubts.check(release, mark)
+
+
+@with_data_of(lambda release: tree_changes in release.extras)
+def test_deletions_stay_known_and_a_copy_resumes(release):
+    tree_changes.check(release)

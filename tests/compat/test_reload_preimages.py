@@ -1,14 +1,11 @@
-"""A reload from 0.10.0, whose readers keep any overwritten version, and back to it."""
+"""Readers keep the version from before an upload, through a reload from the previous release and back to it."""
 import os
 import shutil
-import subprocess
-
-import pytest
 
 import kvtest
 from cases import with_previous_release
 from failures import restarts
-from failures.outages import opened, proceed, program
+from failures.outages import opened
 from test_reload import make_old_mount, upgrade  # noqa: F401 (a fixture)
 
 pytestmark = with_previous_release
@@ -19,14 +16,10 @@ def contents(f):
     return os.pread(f.fileno(), 1 << 20, 0)
 
 
-@pytest.fixture(params=["overwrite", "upload"])
-def change(request, cluster, make_mount):
-    if request.param == "upload":
-        return lambda data: cluster.http("PUT", "/kv/f", data)
-    return (make_mount().path / "f").write_bytes
+def test_old_readers_keep_their_versions_beside_writers(cluster, make_old_mount, stack):  # noqa: F811
+    def change(data):
+        cluster.http("PUT", "/kv/f", data)
 
-
-def test_old_readers_keep_their_versions_beside_writers(cluster, make_old_mount, change, stack):  # noqa: F811
     mount = make_old_mount()
     path, versions, readers = mount.path / "f", [os.urandom(size) for size in (100000, 50, 9000)], []
     for data in versions:
@@ -57,38 +50,6 @@ def test_a_reader_from_before_the_reload_follows_a_later_overwrite(make_old_moun
     upgrade(mount)
     there.write_bytes(b"the new")
     kvtest.soon(lambda: os.pread(reader.fileno(), 9, 0), b"the new")
-
-
-@pytest.mark.root
-def test_a_late_open_through_a_bind_mount_takes_the_old_reader_along(make_old_mount, change, stack,  # noqa: F811
-                                                                     tmp_path):
-    mount, bound = make_old_mount(), tmp_path / "bound"
-    change(b"old")
-    bound.touch()
-    subprocess.run(["mount", "--bind", mount.path / "f", bound], check=True)
-    stack.callback(subprocess.run, ["umount", "-l", bound], check=True)
-    reader = opened(stack, bound, "rb")
-    change(b"the new")
-    late = opened(stack, bound, "rb")
-    assert (contents(reader), contents(late)) == (b"old", b"the new")
-    upgrade(mount)
-    assert contents(late) == b"the new"
-    kvtest.soon(lambda: os.pread(reader.fileno(), 9, 0), b"the new")
-    restarts.reload(mount)
-    assert contents(reader) == contents(late) == b"the new"
-
-
-def test_the_old_worker_refuses_during_an_unfinished_overwrite(cluster, make_old_mount, stack):  # noqa: F811
-    mount = make_old_mount()
-    cluster.http("PUT", "/kv/f", b"old")
-    writer = program(stack, mount, "f = open('f', 'wb', 0); f.write(b'half')", "f.write(b' and half'); f.close()")
-    worker, refused = restarts.worker_of(mount), restarts.try_reload(mount)
-    assert refused.returncode == 32 and "file f: it is being overwritten" in refused.stderr
-    assert restarts.worker_of(mount) == worker and cluster.http("GET", "/kv/f").body == b"old"
-    proceed(writer)
-    assert writer.wait() == 0
-    upgrade(mount)
-    assert (mount.path / "f").read_bytes() == b"half and half"
 
 
 def test_a_reload_back_keeps_the_version_from_before_an_upload(release, cluster, make_old_mount, stack):  # noqa: F811

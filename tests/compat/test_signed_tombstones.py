@@ -1,4 +1,4 @@
-"""Tombstones name the process that has deleted, and the previous release takes no notice of that."""
+"""Both versions log the process that a tombstone of either names."""
 import json
 import os
 
@@ -32,12 +32,11 @@ def test_old_nodes_and_mounts_accept_them(cluster, make_mount):
     soon(lambda: os.listdir(old.path), [])
 
     def logged():
-        done = kvctl(cluster, "--json", "deletions", "--list", code=5)
-        assert b"node-2 has seen is missing: its release is too old" in done.stderr
+        done = kvctl(cluster, "--json", "deletions", "--list")
         return {e["key"]: (e["kind"], e["uid"], e["pid"]) for e in json.loads(done.stdout)["events"]}
 
     soon(logged, {"by-mount": ("mount", 1234, os.getpid()), "by-http": ("mount", 1234, os.getpid()),
-                  "by-old": ("unnamed", None, None)})
+                  "by-old": ("mount", 0, os.getpid())})
     cluster.stop(1)
     (old.path / "by-mount").write_text("second")
     assert cluster.http("PUT", "/kv/by-http", b"second", node=2).status == 201

@@ -4,7 +4,6 @@ import json
 import pathlib
 import random
 import shutil
-import subprocess
 from unittest import mock
 
 import pytest
@@ -14,8 +13,7 @@ import kvtest
 import mixed
 from cases import with_previous_release
 from failures import restarts
-from host.users import ALICE, as_file_user
-from kvctl import KVCTL, kvctl
+from kvctl import kvctl
 from kvtest import Threads, need_fuse, soon
 from load import roll_with_open_files
 
@@ -129,22 +127,3 @@ def test_nodes_of_both_versions_confirm_a_revocation(make_cluster, release):
         done = kvctl(c, "--json", "token", "revoke", name, code=5 if unconfirmed else 0)
         assert json.loads(done.stdout)["unconfirmed"] == unconfirmed
         assert [c.call(name, "GET", "/token", node=i).status for i in (1, 2)] == [401, 401]
-
-
-@pytest.mark.root
-@with_previous_release
-@pytest.mark.parametrize("is_open", [False, True])
-def test_other_users_keep_a_quorum_through_the_first_step(make_cluster, release, monkeypatch, is_open):
-    monkeypatch.setenv("KVNODE_OPEN", str(int(is_open)))
-    c = make_cluster(mixed.Mixed, old_build=release.build())
-    c.upgrade_node(1)
-    with as_file_user(ALICE):
-        statuses = [c.http("PUT", f"/kv/{i}", b"x", node=i).status for i in c.nodes()]
-    assert statuses == [201 if is_open else 403, 201, 201]
-
-    def status():
-        return json.loads(subprocess.run([KVCTL, "--config", c.config_path, "--json", "status"],
-                                         stdout=subprocess.PIPE, check=False).stdout)
-
-    assert ("refused_users" in [problem["kind"] for problem in status()["problems"]]) != is_open
-    soon(lambda: status()["may_stop_any"], is_open)

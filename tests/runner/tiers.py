@@ -24,7 +24,7 @@ DRIVER_SLICE = tests_of("csi", "random volumes")
 # The part of the first tier that needs no phase of its own.
 ALWAYS_PLAIN = ("compat/*", "runner/*", "whole/*", "node/test_power_cut.py", "package/test_installers.py",
                 "lint/tidy", "lint/layers", "lint/test_*")
-ROLLING_UPGRADES = tests_of("compat", "upgrade reload old_formats compressed")
+ROLLING_UPGRADES = tests_of("compat", "upgrade reload compressed")
 EXPLORER_MODES = {"behind": ("behind", 4), "hard": ("hard", 2), "restart": ("restart", 2),
                   "exclusive": ("exclusive exclusive-behind", 2), "evict": ("turns+evict", 2)}  # with their sequences
 RECENT_CPU_S = 400  # what the first tier spends on tests of the second, if it runs without that
