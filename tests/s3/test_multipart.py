@@ -131,6 +131,21 @@ def uploads(t, c, s3):
             fails(s3.put(f"big/{key}", b"late", uploadId=upload, partNumber=1), 404, "NoSuchUpload")
         soon(lambda: live_keys(c), 3 * 4)
 
+    with t.claim("DeleteBucket aborts the bucket's uploads, and no others"):
+        before, uploads = used_bytes(c), {}
+        for bucket in "doomed", "doomed-not":
+            c.s3().store(bucket)
+        for path in "doomed/a", "doomed/dir/b", "doomed-not/a":
+            uploads[path] = c.s3().begin_upload(path)
+            send_parts(c, path, uploads[path], {1: b"one", 2: b"two"})
+        eq(c.s3().call("DELETE", "doomed").status, 204)
+        soon(lambda: used_bytes(c), before + 6)
+        c.s3().store("doomed")
+        eq([texts(c.s3().get(bucket, uploads=""), "Upload/Key") for bucket in ("doomed", "doomed-not")], [[], ["a"]])
+        fails(c.s3().put("doomed/a", b"late", uploadId=uploads["doomed/a"], partNumber=3), 404, "NoSuchUpload")
+        eq([c.s3().call("DELETE", bucket).status for bucket in ("doomed", "doomed-not")], [204, 204])
+        soon(lambda: used_bytes(c), before)
+
     with t.claim("a repeated abort removes the parts that have outlived their upload"):
         before, upload = used_bytes(c), s3.begin_upload("big/late")
         with socket.create_connection(("127.0.0.1", c.s3_port(1))) as sender, sender.makefile("rb") as answer:
