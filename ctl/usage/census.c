@@ -1,6 +1,7 @@
 /*
  * census.c - the nodes sum directories far faster than a listing can, so only the files beside
- * those are listed. They know nothing of owners and ages, for which all keys are listed.
+ * those are listed. They know nothing of owners, ages, and the sizes of linked files that are
+ * stored beyond the directory. For those, all keys are listed.
  */
 #include "ctl/usage/census.h"
 
@@ -118,12 +119,11 @@ static struct usage usage_in(const json_t *object)
     return (struct usage){document_number(object, "bytes"), document_number(object, "keys")};
 }
 
-static int add_sums(struct ctl *ctl, struct breakdown *b, struct err *err)
+static int add_sums(struct breakdown *b, const json_t *document)
 {
-    json_t *document = NULL;
-    int rc = fetch_sums(ctl, b, &document, err);
     const json_t *directories = json_object_get(document, "directories");
     struct buf prefix = {0};
+    int rc = 0;
 
     b->total = usage_in(document);
     b->directories.more = json_is_true(json_object_get(document, "more"));
@@ -136,7 +136,6 @@ static int add_sums(struct ctl *ctl, struct breakdown *b, struct err *err)
                             : breakdown_add_directory(b, buf_span(&prefix), usage_in(directory));
     }
     buf_fini(&prefix);
-    json_decref(document);
     return rc;
 }
 
@@ -145,11 +144,11 @@ static int list_files(struct census *c, struct span dir)
     return list(c, (struct list_args){.prefix = dir, .delimiter = true}, add_file_row);
 }
 
-static int add_sums_and_files(struct ctl *ctl, struct census *c)
+static int add_sums_and_files(struct census *c, const json_t *sums)
 {
     struct breakdown *b = c->breakdown;
     struct span prefix = buf_span(&b->prefix);
-    int rc = add_sums(ctl, b, c->err);
+    int rc = add_sums(b, sums);
 
     /* The sums may lag behind a quorum. Beyond the listed keys, they include uploads. */
     if (rc == 0)
@@ -190,16 +189,28 @@ static int add_single_file(struct census *c)
     return rc == -EACCES ? 0 : rc;
 }
 
+static int add_directory(struct ctl *ctl, struct census *c)
+{
+    const struct breakdown *b = c->breakdown;
+    json_t *sums = NULL;
+    int rc = b->by_owner || b->before_ns != INT64_MAX ? 0 : fetch_sums(ctl, b, &sums, c->err);
+
+    if (rc == 0 && sums != NULL && document_number(sums, "outside_links") == 0)
+        rc = add_sums_and_files(c, sums);
+    else if (rc == 0)
+        rc = list(c, (struct list_args){.prefix = buf_span(&b->prefix)}, add_key);
+    json_decref(sums);
+    return rc;
+}
+
 int census_take(struct ctl *ctl, struct breakdown *b, bool may_be_file, struct err *err)
 {
     struct census c = {ctl->cluster, b, .err = err};
     bool is_top = b->prefix.len == 0;
     int rc = is_top ? census_token_prefix(ctl, &b->prefix, err) : 0;
 
-    if (rc == 0 && (b->by_owner || b->before_ns != INT64_MAX))
-        rc = list(&c, (struct list_args){.prefix = buf_span(&b->prefix)}, add_key);
-    else if (rc == 0)
-        rc = add_sums_and_files(ctl, &c);
+    if (rc == 0)
+        rc = add_directory(ctl, &c);
     if (rc == 0 && c.n_listed == 0 && !is_top && may_be_file)
         rc = add_single_file(&c);
     if (rc == 0 && c.n_listed == 0 && !is_top)

@@ -31,6 +31,11 @@ static struct span directory_of(const struct message *m, struct span key)
     return span_of(key.data, len);
 }
 
+static bool has_file_elsewhere(const struct record *rec, struct span prefix)
+{
+    return record_is_alias(rec) && !span_has_prefix(key_placed_as(rec->links.home), prefix);
+}
+
 /* -EBADMSG: the record is corrupt, so another replica should be asked. */
 static int count_key(struct page *p, struct span key, struct span encoded)
 {
@@ -48,6 +53,7 @@ static int count_key(struct page *p, struct span key, struct span encoded)
     err = record_decode(encoded, key, &rec);
     if (err < 0)
         return err;
+    t->serial += has_file_elsewhere(&rec, m->key);
     row.prefix = directory_of(m, subject);
     row.used = usage_of(key, &rec);
     if (t->n > 0 && span_eq(t->rows[t->n - 1].prefix, row.prefix)) {

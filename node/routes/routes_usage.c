@@ -75,6 +75,8 @@ static void on_gathered(void *arg, int err, const struct err *why)
         qsort(t->rows + 1, t->n - 1, sizeof(*t->rows), largest_first);
     json_begin(&j, '{');
     add_usage(&j, t->n > 0 ? t->rows : &(struct usage_row){.prefix = u->gather.prefix});
+    if (u->gather.n_outside_links > 0)
+        field_number(&j, "outside_links", u->gather.n_outside_links);
     field_begin(&j, "directories", '[');
     for (size_t i = 1; i < t->n && i <= u->limit; i++) {
         json_begin(&j, '{');

@@ -47,6 +47,17 @@ def test_rows_include_files_and_add_up(cluster, mount):
     assert du(cluster, "t/link") == {None: (LARGE, 1)}
 
 
+@pytest.mark.parametrize("name", ["film", "new/year/film"])
+def test_a_linked_file_counts_in_each_directory_that_is_asked_for(cluster, mount, name):
+    write(mount.path, {f"downloads/{name}": LARGE, "library/new/year/note": 7})
+    os.link(mount.path / "downloads" / name, mount.path / "library" / name)
+    row = name.partition("/")[0] + "/" * ("/" in name)
+    soon(lambda: du(cluster)[None][0], LARGE + 7)
+    soon(lambda: [du(cluster, top)[None][0] for top in ("downloads", "library")], [LARGE, LARGE + 7])
+    assert du(cluster, "downloads")[f"downloads/{row}"][0] == LARGE
+    assert du(cluster, "library", "--limit=1")[f"library/{row}"][0] >= LARGE
+
+
 @pytest.mark.parametrize("options", [[], ["--by-owner"], ["--older-than=1d"], ["--snapshot=s"]])
 def test_a_path_must_exist(cluster, options):
     assert du(cluster) == {}

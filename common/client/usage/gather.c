@@ -58,6 +58,8 @@ static int add_page(struct gathering *g, const struct usage_table *page)
 {
     struct usage_table *sum = &g->args->table;
 
+    if (g->args->question == USAGE_OF_DIRECTORIES)
+        g->args->n_outside_links += page->serial;
     for (size_t i = 0; i < page->n && g->n_sorted <= DIRECTORIES_MAX; i++) {
         usage_table_add(sum, page->rows[i]);
         if (g->args->question == USAGE_OF_DIRECTORIES)
@@ -218,6 +220,7 @@ static void gathering_step(struct job *job)
     }
     usage_table_fini(&g->args->table);
     g->args->ring = g->layout->ring;
+    g->args->n_outside_links = 0;
     g->n_sorted = 0;
     plan(g);
     for (unsigned i = 0; err == 0 && i < g->layout->n_nodes; i++) {

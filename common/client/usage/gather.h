@@ -24,6 +24,7 @@ struct usage_gather {
     /* Results; the caller finishes the table, also after an error. */
     struct usage_table table; /* sorted. A directory's row includes all that is below it */
     const struct ring *ring;  /* whose sets were counted; valid as long as the client */
+    uint64_t n_outside_links; /* of directories: names whose bytes count beyond the prefix */
     bool is_counting;         /* a node was left out because it has not finished counting */
 };
 

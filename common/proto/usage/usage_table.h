@@ -21,7 +21,11 @@ struct usage_row {
 
 /* {0} is empty. */
 struct usage_table {
-    uint64_t serial; /* of quotas: it rises with each change; 0: none was ever set */
+    /*
+     * Of quotas: it rises with each change; 0: none was ever set. In a node's page of directories:
+     * the number of its aliases whose bytes count beyond the prefix.
+     */
+    uint64_t serial;
     struct usage_row *rows;
     size_t n, cap;
     int err; /* -ENOMEM once a row was lost */
