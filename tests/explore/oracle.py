@@ -81,6 +81,10 @@ class Oracle:
         self.set_xattr(key, ETAG, etag.encode())
         self.set_xattr(key, ETAG_BASIS, fingerprint(tree.describe(self.place(key))))
 
+    def note_emptied(self, key):
+        """An overwrite on a mount removes the expiry time."""
+        self.set_xattr(os.path.relpath(os.path.realpath(self.place(key)), os.path.realpath(self.root)), EXPIRES, None)
+
     # --- HTTP and S3 ---
 
     def make_parents(self, key):

@@ -36,11 +36,12 @@ with Claims() as t, Cluster(base_port=BASE, store="memory") as c:
         (root / "plain").write_text("x")
         eq((expires("d/f"), expires("plain"), expires("d"), os.listxattr(root / "d/f")), (when, None, None, []))
 
-    with t.claim("writes, truncation and changes of attributes keep it"):
-        for mode in "ab", "r+b", "wb":
+    with t.claim("appends, patches, shortening and changes of attributes keep it"):
+        for mode in "ab", "r+b":
             with open(root / "d/f", mode) as f:
                 f.write(b"x" * 100000)
             eq(expires("d/f"), when, mode)
+        os.truncate(root / "d/f", 1)
         os.chmod(root / "d/f", 0o600)
         os.setxattr(root / "d/f", "user.a", b"b")
         eq(expires("d/f"), when)
@@ -54,6 +55,19 @@ with Claims() as t, Cluster(base_port=BASE, store="memory") as c:
         eq([e.get("expires") for e in c.http("GET", "/kv?prefix=e/").json()["keys"]], [marker_when, when])
         os.unlink(root / "h")
         eq(expires("e/g"), when)
+
+    for options in [], ["overwrite=follow"], ["writebehind"], ["exclusive"], ["exclusive", "writebehind"]:
+        top = "-".join(["kind", *options]).replace("=", "-")
+        with t.claim(f"an overwrite removes it, and an append does not: {' '.join(options) or 'default'}"):
+            times = {name: put(f"{top}/{name}", 100000) for name in ("appended", "emptied", "large", "small")}
+            with c.mount(top, [f"subdir={top}", *options]) as mount:
+                for name, mode, size in ("appended", "ab", 3), ("large", "wb", 3 << 20), ("small", "wb", 3):
+                    with open(mount.path / name, mode) as f:
+                        f.write(b"x" * size)
+                os.truncate(mount.path / "emptied", 0)
+                eq(mount.stop(), 0)
+            eq([c.http("HEAD", f"/kv/{top}/{name}").headers.get("Kvfs-Expires") for name in times],
+               [times["appended"], None, None, None])
 
     with t.claim("a file that is renamed over it does not inherit it"):
         os.rename(root / "plain", root / "e/g")

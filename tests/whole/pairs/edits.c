@@ -184,6 +184,7 @@ static void check_value(const struct edited *f)
     struct net_response r;
     struct span value;
     char date[48];
+    bool expires;
 
     require_success(client, do_http(client, (struct http_call){"GET", .key = f->key.text}, &r));
     value = buf_span(&r.body);
@@ -194,8 +195,9 @@ static void check_value(const struct edited *f)
             f->bytes.len);
     REQUIRE(ATOMIC, f->rival != RIVAL_LOCKS || span_eq(value, buf_span(&f->locked_bytes)),
             "a guarded change of %s arrives after the next holder has read it", f->key.text);
-    REQUIRE(EXPIRY, net_response_header(&r, "Kvfs-Expires", date, sizeof(date)) == f->expires,
-            "%s has %s an expiry time", f->key.text, f->expires ? "lost" : "gained");
+    expires = f->expires && (!f->is_overwritten || span_eq(value, buf_span(&f->old)));
+    REQUIRE(EXPIRY, net_response_header(&r, "Kvfs-Expires", date, sizeof(date)) == expires,
+            "%s has %s expiry time", f->key.text, expires ? "no" : "an");
     net_response_fini(&r);
 }
 
