@@ -9,7 +9,7 @@ import sys
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 # Lowest first: a folder may use itself and those before it.
 CLIENT = ["client/" + layer for layer in ["round", "blocks", "register", "rename", "link", "listing",
-                                          "names", "usage", "keys", "move", "journal", "cut", "capture"]]
+                                          "names", "usage", "move", "keys", "journal", "cut", "capture"]]
 LAYERS = {
     "common": ["base", "text", "host", "tls", "cli", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
                "proto/encodings", "ring", "io", "transport",

@@ -11,6 +11,7 @@
 #include "common/client/blocks/tree.h"
 #include "common/client/link/link_impl.h"
 #include "common/client/listing/listing.h"
+#include "common/client/move/check.h"
 #include "common/client/names/inherit.h"
 #include "common/client/names/known_dirs.h"
 #include "common/client/names/parents.h"
@@ -44,6 +45,7 @@ static const struct register_hooks register_hooks = {
     .write_has_parents = write_has_parents,
     .parents_keep_tombstone = parents_keep_tombstone,
     .client_read = client_read,
+    .check_moves = client_check_moves,
 };
 
 struct layers {

@@ -9,6 +9,7 @@
 
 #include "common/base/hash.h"
 #include "common/client/blocks/encoding.h"
+#include "common/client/move/check.h"
 #include "common/client/names/parents.h"
 #include "common/cluster/token_table.h"
 #include "common/transport/transport_http.h"
@@ -432,6 +433,8 @@ static struct op *begin_list(struct task *task)
 
     if (io->c->keycache != NULL && !args->without_quorum)
         return keycache_list(io->c->keycache, io->client, args, on_list, task);
+    if (args->at_rest)
+        return client_list_at_rest(io->client, args, on_list, task);
     return client_list(io->client, args, on_list, task);
 }
 

@@ -8,9 +8,9 @@
 #include <sys/stat.h>
 
 #include "common/client/keys/delete_prefix.h"
+#include "common/cluster/cluster_move.h"
 #include "common/cluster/cluster_usage.h"
 #include "common/proto/attrs/attr_list.h"
-#include "common/proto/attrs/marker.h"
 
 /* Backups keep a trusted attribute, and only a privileged pod can change one. */
 #define HANDLE_ATTR "trusted.kvfs.volume"
@@ -55,19 +55,31 @@ static struct list_args entries_of(struct span key, uint32_t limit)
     return (struct list_args){.prefix = key, .start_after = key, .limit = limit};
 }
 
+static int await_moves(const struct directory *dir, struct span key, struct err *why)
+{
+    struct move_check moves = {.patience_ms = READY_TIMEOUT_MS};
+    int err;
+
+    move_check_path(&moves, key);
+    err = cluster_check_moves(dir->cluster, &moves, NULL, why);
+    return err == -EAGAIN ? err_set(why, -EBUSY, "the directory %s is being renamed", dir->key)
+                          : err;
+}
+
 static int inspect(const struct directory *dir, struct span key, struct directory_state *out,
                    struct err *why)
 {
     struct list_args first = entries_of(key, 1);
     struct read_result marker = {0};
     struct list_result page = {0};
-    int err = cluster_read(dir->cluster, &(struct read_args){.key = key}, NULL, &marker);
     const struct record *rec = &marker.rec.rec;
+    int err = await_moves(dir, key, why);
 
-    if (explain(err, &marker.why, why) == 0)
+    if (err == 0)
+        err = explain(cluster_read(dir->cluster, &(struct read_args){.key = key}, NULL, &marker),
+                      &marker.why, why);
+    if (err == 0)
         err = explain(cluster_list(dir->cluster, &first, NULL, &page), &page.why, why);
-    if (err == 0 && marker_is_moving(key, rec))
-        err = err_set(why, -EBUSY, "the directory %s is being renamed", dir->key);
     if (err == 0) {
         *out = (struct directory_state){DIRECTORY_ABSENT, page.n > 0, rec->seq};
         if (record_is_live(rec) || out->has_entries)

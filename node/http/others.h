@@ -11,8 +11,8 @@ bool others_may_read(const struct record *file);     /* also true if it is not l
 bool others_may_search(const struct record *marker); /* likewise */
 
 /*
- * Names the keys to read before a file. Anyone can ask for a path with thousands of directories, so
- * a long walk first makes sure that the file exists.
+ * Names the keys that decide access to a file. Anyone can ask for a path with thousands of
+ * directories, so a long walk goes on only if the file exists.
  */
 struct others_walk {
     enum { WALK_DIRECTORY, WALK_FILE, WALK_DEEP_DIRECTORY } state; /* what it has named last */

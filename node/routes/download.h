@@ -7,6 +7,7 @@
 #ifndef KVFS_NODE_ROUTES_DOWNLOAD_H
 #define KVFS_NODE_ROUTES_DOWNLOAD_H
 
+#include "common/cluster/cluster_move.h"
 #include "node/http/conditions.h"
 #include "node/http/others.h"
 #include "node/http/visit.h"
@@ -38,8 +39,15 @@ struct download {
     enum public_use public_use;
 
     struct visit visit;
-    struct others_walk walk; /* with PUBLIC_ONLY, as is the next */
-    struct read_args walk_args;
+    struct vetting {
+        struct read_result file; /* held during the walk */
+        struct others_walk walk;
+        struct read_args args;
+        uint64_t hints, checked_hints; /* see marker_move_hint() */
+        struct move_call moves;
+        struct ballot passed; /* the version of the file that the last walk has let through */
+    } vetting;                /* with PUBLIC_ONLY */
+    bool has_first_chunk;     /* from budget_begin_read() */
     unsigned tries;
     enum { FOUND_NOTHING, FOUND_TREE, FOUND_FLAT } found; /* by an earlier read of this try */
     struct budget_claim memory;

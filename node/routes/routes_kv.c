@@ -11,12 +11,14 @@
 #include "common/proto/status.h"
 #include "node/http/query.h"
 #include "node/routes/download.h"
+#include "node/routes/key_moves.h"
 
 struct kv_get {
     struct task task;
     struct buf key;
     struct snapshot_choice snapshot;
     struct conditions cond;
+    struct move_call moves;
     struct download download;
     bool is_attachment;
 };
@@ -233,6 +235,18 @@ static const struct download_ops download_ops = {accept_record, reply_unsatisfia
 
 /* --- the request ------------------------------------------------------------------------------ */
 
+static void on_moves_checked(void *arg, int err, const struct err *why)
+{
+    struct kv_get *g = arg;
+
+    if (err < 0)
+        reply_failed(g->task.x, err, "", why);
+    else if (g->task.grant.is_visitor)
+        download_visit(&g->download);
+    else
+        download_start(&g->download);
+}
+
 static void read_chosen(struct task *t)
 {
     struct kv_get *g = container_of(t, struct kv_get, task);
@@ -243,10 +257,8 @@ static void read_chosen(struct task *t)
     }
     g->download.args.key = buf_span(&g->key);
     g->download.public_use = t->grant.public_use;
-    if (t->grant.is_visitor)
-        download_visit(&g->download);
-    else
-        download_start(&g->download);
+    key_moves_collect(t->service, t->x, buf_span(&g->key), &g->moves.check);
+    cluster_check_moves_async(t->service->cluster, &g->moves, on_moves_checked, g);
 }
 
 static void get_end(struct task *t)
@@ -259,6 +271,7 @@ static void get_free(struct task *t)
     struct kv_get *g = container_of(t, struct kv_get, task);
 
     download_fini(&g->download);
+    move_check_fini(&g->moves.check);
     conditions_fini(&g->cond);
     buf_fini(&g->key);
     free(g);

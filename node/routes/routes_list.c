@@ -168,6 +168,7 @@ static void list_chosen(struct task *t)
     l->args.start_after = buf_span(after);
     l->args.scope = &t->grant.scope;
     l->args.as_keys = true;
+    l->args.at_rest = true;
     if (err == 0)
         err = cluster_list_async(t->service->cluster, &l->args, list_done, l);
     if (err != 0)

@@ -36,8 +36,7 @@ struct raw {
     struct loop_job reading;    /* ends a request that takes long */
     uint64_t taken;             /* from the budget */
     struct read_args settle;
-    struct move_check moves;
-    struct run_args run;
+    struct move_call moves;
     struct message fetch; /* of a STAGE with MSG_FROM, as is the next */
     struct ask_args pull;
     bool is_batch; /* the body goes into `batch`, and rq stays unused */
@@ -312,21 +311,16 @@ static void on_moves_checked(void *arg, int err, const struct err *why)
     struct raw *w = arg;
     struct read_result res = {.err = err == -EBUSY ? 0 : err, .why = *why};
 
-    move_check_fini(&w->moves);
-    res.rec.rec = move_check_verdict(w->moves.met || err == -EBUSY);
+    move_check_fini(&w->moves.check);
+    res.rec.rec = move_check_verdict(w->moves.check.met || err == -EBUSY);
     on_settled(w, &res);
 }
 
 static void raw_check_moves(struct raw *w, struct span key)
 {
-    int err;
-
-    w->moves = (struct move_check){.role = AWAIT_IF_ABANDONED};
-    move_check_path(&w->moves, key);
-    w->run = (struct run_args){cluster_start_move_check, &w->moves};
-    err = cluster_run_async(w->task.service->cluster, &w->run, on_moves_checked, w);
-    if (err < 0)
-        on_moves_checked(w, err, &(struct err){""});
+    w->moves.check = (struct move_check){.role = AWAIT_IF_ABANDONED};
+    move_check_path(&w->moves.check, key);
+    cluster_check_moves_async(w->task.service->cluster, &w->moves, on_moves_checked, w);
 }
 
 static void raw_settle(struct raw *w)

@@ -4,6 +4,8 @@
 #include <inttypes.h>
 
 #include "common/base/minmax.h"
+#include "node/routes/key_moves.h"
+#include "node/s3/core/calls.h"
 #include "node/s3/core/operation.h"
 #include "node/s3/protocol/xml_read.h"
 
@@ -24,13 +26,20 @@ static bool check_length(struct s3_request *rq, uint64_t length)
     return false;
 }
 
+static void run(struct s3_request *rq)
+{
+    if (rq->name.target == TARGET_OBJECT)
+        key_moves_collect(rq->service, rq->x, rq->name.key, &rq->moves.check);
+    s3_await_moves(rq, rq->op->run);
+}
+
 static void finish_upload(struct s3_request *rq)
 {
     struct err why = {0};
     int r = upload_finish(rq->upload, &why);
 
     if (r == 0)
-        rq->op->run(rq);
+        run(rq);
     else if (r < 0)
         s3_fail_errno(rq, r, &why);
 }
@@ -148,7 +157,7 @@ void body_end(struct s3_request *rq, struct span last)
     if (code != S3_OK)
         s3_fail(rq, code, "%s", why.msg);
     else if (rq->upload == NULL)
-        rq->op->run(rq);
+        run(rq);
     else if (!check_length(rq, rq->content.received))
         return;
     else if ((r = last.len > 0 ? upload_add(rq->upload, last, &why) : 0) == 0)

@@ -92,6 +92,7 @@ static void request_free(struct s3_request *rq)
     read_result_fini(&rq->read);
     write_result_fini(&rq->written);
     list_result_fini(&rq->listed);
+    move_check_fini(&rq->moves.check);
     upload_free(rq->upload);
     buf_fini(&rq->document);
     budget_release(&rq->memory);

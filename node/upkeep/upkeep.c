@@ -159,6 +159,11 @@ void upkeep_work(void *arg, struct span key, bool unfinished)
         bg_task_wake(&up->tasks[is_journal ? JOURNALS : MOVES]);
 }
 
+bool upkeep_knows_move(struct upkeep *up, struct span key)
+{
+    return watchlist_covers(up->moves, key);
+}
+
 void upkeep_quotas(void *arg)
 {
     struct upkeep *up = arg;

@@ -34,6 +34,8 @@ int upkeep_new(const struct upkeep_opts *opts, struct upkeep **out);
 void upkeep_damaged(void *arg, struct span key);
 void upkeep_layout(void *arg, enum layout_event event);
 void upkeep_work(void *arg, struct span key, bool unfinished);
+/* True if this node has stored a move from or to a directory above the key. Does not block. */
+bool upkeep_knows_move(struct upkeep *up, struct span key);
 void upkeep_quotas(void *arg);
 bool upkeep_is_dead_key(void *arg, struct span key);
 void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opts *out);

@@ -21,9 +21,10 @@ struct watched {
 
 struct watchlist {
     uint64_t delay_us;
-    pthread_mutex_t lock; /* guards the next two; innermost */
+    pthread_mutex_t lock; /* guards the next three; innermost */
     struct list queue;
     unsigned n;
+    const struct watched *current; /* off the queue while it is being completed; or NULL */
 };
 
 struct watchlist *watchlist_new(uint64_t delay_us)
@@ -91,6 +92,23 @@ bool watchlist_note(struct watchlist *w, struct span key, bool unfinished)
     return is_first;
 }
 
+static bool is_prefix(const struct watched *m, struct span key)
+{
+    return span_has_prefix(key, span_of(m->key, m->key_len));
+}
+
+bool watchlist_covers(struct watchlist *w, struct span key)
+{
+    bool covers;
+
+    pthread_mutex_lock(&w->lock);
+    covers = w->current != NULL && is_prefix(w->current, key);
+    for (struct list *l = w->queue.next; !covers && l != &w->queue; l = l->next)
+        covers = is_prefix(container_of(l, struct watched, link), key);
+    pthread_mutex_unlock(&w->lock);
+    return covers;
+}
+
 int watchlist_step(struct watchlist *w, complete_fn *complete, void *arg, struct bg_step *step)
 {
     uint64_t now = clock_now_us(), due_us = now + IDLE_US;
@@ -101,7 +119,7 @@ int watchlist_step(struct watchlist *w, complete_fn *complete, void *arg, struct
     if (w->n > 0)
         due_us = container_of(w->queue.next, struct watched, link)->due_us;
     if (due_us <= now)
-        m = take_locked(w, w->queue.next);
+        w->current = m = take_locked(w, w->queue.next);
     pthread_mutex_unlock(&w->lock);
     if (m == NULL) {
         step->pause_us = due_us - now;
@@ -110,6 +128,9 @@ int watchlist_step(struct watchlist *w, complete_fn *complete, void *arg, struct
     err = complete(arg, span_of(m->key, m->key_len), &step->why);
     if (err < 0)
         (void)watchlist_note(w, span_of(m->key, m->key_len), true);
+    pthread_mutex_lock(&w->lock);
+    w->current = NULL;
+    pthread_mutex_unlock(&w->lock);
     free(m);
     step->n_done += err == 0;
     return err == -EBUSY ? BG_WORKING : err;

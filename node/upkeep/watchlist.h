@@ -20,6 +20,8 @@ void watchlist_free(struct watchlist *w);           /* accepts NULL */
  * due earlier.
  */
 bool watchlist_note(struct watchlist *w, struct span key, bool unfinished);
+/* True if a listed key, or the one being completed, is a prefix of this one. Any thread. */
+bool watchlist_covers(struct watchlist *w, struct span key);
 /* The step of a background task: completes one key, if any has been listed for the delay. */
 int watchlist_step(struct watchlist *w, complete_fn *complete, void *arg, struct bg_step *step);
 

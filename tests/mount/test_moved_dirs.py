@@ -233,9 +233,9 @@ with Claims() as t, Cluster(fsync="never", args=["--open"]) as c:  # ALICE lists
             (n / "beside/file").write_text("v")
             wire.write_delay_s = 0.05  # a mover that is much slower would be taken over
             with subprocess.Popen(["mv", "old", "new"], cwd=victim.path / "beside") as mv:
-                wait_until(lambda: c.http("GET", "/kv/beside/new/").status == 200, 60, "the move begins")
+                wait_until(lambda: c.replica(1, "beside/new/")[0] == 200, 60, "the move begins")
                 eq((victim.path / "beside/file").read_text(), "v")
-                eq(c.http("GET", "/kv/beside/old/").status, 200, "the move goes on")
+                eq(c.replica(1, "beside/old/")[0], 200, "the move goes on")
                 wire.write_delay_s = 0
             eq((mv.returncode, os.listdir(victim.path / "beside/new" / chain)), (0, []))
 

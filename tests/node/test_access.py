@@ -101,7 +101,7 @@ NODE_REQUESTS = [
     ("GET /watch?prefix_base64=AA%3D%3D", ADMINS),
 ]
 READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "RECORD_ONLY"), ("READ", "SETTLE"),
-         ("READ", "RESOLVE"), ("READ", "PROMISE"), ("READ", "LOOKUP"), ("LIST", "ROSTER"),
+         ("READ", "RESOLVE"), ("READ", "PROMISE"), ("READ", "LOOKUP"), ("LIST", "ROSTER"), ("READ", "SETTLE_MOVES"),
          ("LIST", None), ("LIST", "DELIMITER"), ("LIST", "BOUNDED_WALK"),
          ("READ", "CONDITIONAL"), ("LIST", "NO_SKIP"), ("FETCH", None), ("FETCH", "EXCERPTS"), ("HOLD", None),
          ("READ", "BY_BLOCKS"), ("READ", "COMPRESSED"), ("FETCH", "COMPRESSED")]

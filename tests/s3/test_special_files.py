@@ -196,4 +196,5 @@ def test_only_the_first_new_key_in_a_directory_pays_for_the_search(make_cluster)
     with cluster.clock_stopped():
         first, *costs = costs_of(n_messages, lambda key: put(cluster, key, b"new"),
                                  ("top", "a/b/1", "a/b/2", "marked/1", "marked/2"))
-    assert [cost - first for cost in costs] == [4, 0, 1, 0]  # a marker and a name for each level, or just the marker
+    # A marker and a name for each level, and beside the first name the markers above it; or just the marker.
+    assert [cost - first for cost in costs] == [5, 0, 1, 0]

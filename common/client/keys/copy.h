@@ -18,6 +18,7 @@ struct key_copy_args {
     uint32_t timeout_ms;       /* of each read and write; 0: the client's */
 };
 /*
+ * Waits for the moves of directories above either key (check.h).
  * Reads the source, and then writes the target: two atomic steps, or one if the keys are the same.
  * args is borrowed until done(), which gets the result of the write without its reports. Further
  * errors: -ENOENT (no source), -ERANGE (the part is not within it). Both steps have `as_keys`.

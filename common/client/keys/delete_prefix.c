@@ -8,6 +8,7 @@
 
 #include "common/base/log.h"
 #include "common/client/keys/each.h"
+#include "common/client/move/check.h"
 #include "common/client/round/job.h"
 #include "common/proto/attrs/marker.h"
 
@@ -120,7 +121,7 @@ static void deleting_step(struct job *job)
     switch (del->phase) {
     case PHASE_LIST:
         del->d->list.as_keys = true;
-        job_await(job, client_list(c, &del->d->list, on_listed, del));
+        job_await(job, client_list_at_rest(c, &del->d->list, on_listed, del));
         break;
     case PHASE_FILES:
         del->d->listed = true;

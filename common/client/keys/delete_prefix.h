@@ -15,9 +15,9 @@ struct prefix_deletion {
     struct buf next; /* if more: start_after of the next page */
 };
 /*
- * Each key is deleted by a write of its own, with `as_keys`. None begins after the first that
- * fails, whose key `why` names, and few after half of the client's timeout. *d is borrowed until
- * done().
+ * Lists as client_list_at_rest() does. Each key is deleted by a write of its own, with `as_keys`.
+ * None begins after the first that fails, whose key `why` names, and few after half of the client's
+ * timeout. *d is borrowed until done().
  */
 struct op *client_delete_prefix(struct client *c, struct prefix_deletion *d, op_done_fn *done,
                                 void *arg);

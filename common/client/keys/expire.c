@@ -3,7 +3,9 @@
 
 #include "common/base/private_errors.h"
 #include "common/client/keys/each.h"
+#include "common/client/move/check.h"
 #include "common/client/register/write.h"
+#include "common/client/round/job.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 
@@ -60,9 +62,78 @@ static bool ended(struct client *c, void *ctx, struct span key, const struct wri
     return true;
 }
 
+/* --- the batch -------------------------------------------------------------------------------- */
+
+struct expiring {
+    struct job job;
+    struct expire_batch *batch;
+    enum { PHASE_AWAIT_MOVES, PHASE_WRITE, PHASE_DONE } phase;
+    struct move_check moves;
+    struct buf keys; /* that may go now */
+};
+
+/* A marker that has arrived before its files would take their directory's rights along. */
+static void on_moves_checked(void *arg, int err, const struct err *why)
+{
+    struct expiring *e = arg;
+
+    for (struct cursor c = cursor_of(buf_span(&e->batch->keys)); cursor_left(&c) > 0;) {
+        struct span key = cursor_bytes16(&c);
+
+        if (err < 0 && key_is_marker(key))
+            e->batch->n_failed++;
+        else
+            buf_bytes16(&e->keys, key);
+    }
+    job_resume(e, err == -EINTR ? err : e->keys.err, why);
+}
+
+static struct op *await_moves(struct expiring *e)
+{
+    e->moves = MOVE_CHECK_OF_KEYS;
+    e->moves.patience_ms = TIMEOUT_MS;
+    for (struct cursor c = cursor_of(buf_span(&e->batch->keys)); cursor_left(&c) > 0;) {
+        struct span key = cursor_bytes16(&c);
+
+        if (key_is_marker(key))
+            move_check_path(&e->moves, key);
+    }
+    return client_check_moves(e->job.op.c, &e->moves, on_moves_checked, e);
+}
+
+static void expiring_step(struct job *job)
+{
+    struct expiring *e = container_of(job, struct expiring, job);
+    const struct each_args each = {buf_span(&e->keys), start, ended, e->batch};
+
+    if (e->phase == PHASE_AWAIT_MOVES) {
+        e->phase = PHASE_WRITE;
+        job_await(job, await_moves(e));
+    } else if (e->phase == PHASE_WRITE) {
+        e->phase = PHASE_DONE;
+        job_await(job, write_each(job->op.c, &each, job_resume, e));
+    } else {
+        job_finish(job, 0);
+    }
+}
+
+static void expiring_finish(struct job *job, int err)
+{
+    struct expiring *e = container_of(job, struct expiring, job);
+
+    (void)err;
+    move_check_fini(&e->moves);
+    buf_fini(&e->keys);
+}
+
 struct op *client_expire(struct client *c, struct expire_batch *batch, op_done_fn *done, void *arg)
 {
-    struct each_args args = {buf_span(&batch->keys), start, ended, batch};
+    static const struct job_type type = {sizeof(struct expiring), OP_OF_NODE, expiring_step,
+                                         expiring_finish};
+    struct expiring *e = job_new_untimed(&type, c, (struct span){0}, done, arg);
 
-    return write_each(c, &args, done, arg);
+    if (e == NULL)
+        return NULL;
+    e->batch = batch;
+    return &e->job.op;
 }

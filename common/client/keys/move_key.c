@@ -1,11 +1,20 @@
 /* move_key.c - READs of the source and its directories, the target's, and then the rename. */
 #include "common/client/keys/move_key.h"
 
+#include "common/client/move/check.h"
 #include "common/client/names/inherit.h"
 #include "common/client/names/ceilings.h"
 #include "common/client/register/write.h"
 
-enum phase { PHASE_CEILINGS, PHASE_READ, PHASE_LIMIT, PHASE_DIRECTORIES, PHASE_RENAME, PHASE_DONE };
+enum phase {
+    PHASE_AWAIT_MOVES,
+    PHASE_CEILINGS,
+    PHASE_READ,
+    PHASE_LIMIT,
+    PHASE_DIRECTORIES,
+    PHASE_RENAME,
+    PHASE_DONE,
+};
 
 struct moving {
     struct job job;
@@ -14,6 +23,7 @@ struct moving {
     void *arg;
 
     enum phase phase;
+    struct move_check moves;
     struct buf ceilings;
     struct record_copy dir;
     struct write_result res;
@@ -71,7 +81,13 @@ static void moving_step(struct job *job)
     const struct read_args read = {.key = a->from, .scope = a->scope, .as_keys = true};
     const struct ceilings_args ceilings = {a->from, a->to, &m->ceilings};
 
-    if (m->phase == PHASE_CEILINGS) {
+    if (m->phase == PHASE_AWAIT_MOVES) {
+        m->phase = PHASE_CEILINGS;
+        m->moves = MOVE_CHECK_OF_KEYS;
+        move_check_path(&m->moves, a->from);
+        move_check_path(&m->moves, a->to);
+        job_await(job, client_check_moves(job->op.c, &m->moves, job_resume, m));
+    } else if (m->phase == PHASE_CEILINGS) {
         job_await(job, ceilings_read_dirs(job->op.c, &ceilings, on_ceilings_read, m));
     } else if (m->phase == PHASE_LIMIT) {
         job_await(job, ceilings_make_dirs(&job->op, &m->ceilings, on_directories, m));
@@ -98,6 +114,7 @@ static void moving_finish(struct job *job, int err)
     write_result_fini(&m->res);
     record_copy_fini(&m->dir);
     buf_fini(&m->ceilings);
+    move_check_fini(&m->moves);
 }
 
 struct op *client_move_key(struct client *c, const struct move_key_args *args, write_done_fn *done,

@@ -8,8 +8,6 @@
 
 #include "common/client/move/steps.h"
 #include "common/client/round/delegate.h"
-#include "common/proto/key_class.h"
-#include "common/proto/rename_note.h"
 
 #define WINDOW 64U
 
@@ -18,8 +16,7 @@ enum phase { PHASE_READ, PHASE_AWAIT };
 enum dir_state { DIR_OPEN, DIR_MOVING, DIR_AWAITED };
 
 struct dir {
-    struct span key;
-    struct ballot seen; /* or none */
+    struct checked_dir is;
     enum dir_state state;
 };
 
@@ -37,59 +34,6 @@ struct checking {
     struct record_copy verdict;
 };
 
-/* --- collecting ------------------------------------------------------------------------------- */
-
-void move_check_fini(struct move_check *mc)
-{
-    buf_fini(&mc->dirs);
-    buf_fini(&mc->path);
-}
-
-void move_check_seen(struct move_check *mc, struct span key, struct ballot version)
-{
-    buf_bytes16(&mc->dirs, key);
-    buf_u64(&mc->dirs, version.counter);
-    buf_u64(&mc->dirs, version.proposer);
-    buf_u32(&mc->dirs, version.epoch);
-}
-
-static struct dir decode_dir(struct cursor *c)
-{
-    struct dir d = {.key = cursor_bytes16(c)};
-
-    d.seen.counter = cursor_u64(c);
-    d.seen.proposer = cursor_u64(c);
-    d.seen.epoch = cursor_u32(c);
-    return d;
-}
-
-void move_check_path(struct move_check *mc, struct span key)
-{
-    struct span dir = key_is_marker(key) ? key : key_parent(key);
-
-    if (key.len == 0 || key_is_internal(key))
-        return;
-    for (; dir.len > 0 && !span_has_prefix(buf_span(&mc->path), dir); dir = key_parent(dir))
-        move_check_seen(mc, dir, BALLOT_NONE);
-    buf_set(&mc->path, key);
-}
-
-void move_check_listed(struct move_check *mc, struct span entries)
-{
-    struct entry e;
-
-    for (struct cursor c = cursor_of(entries); entry_next(&c, &e) == 1;) {
-        if (e.prefix_len == 0 && key_is_marker(e.key) && !e.no_xattrs && !key_is_internal(e.key))
-            move_check_seen(mc, e.key, e.version);
-    }
-}
-
-bool marker_hints_at_move(struct span key, const struct record *rec)
-{
-    return record_is_live(rec) ? marker_is_moving(key, rec)
-                               : notes_count(rec->notes, NOTE_FORWARD) > 0;
-}
-
 struct record move_check_verdict(bool met)
 {
     return (struct record){.version = {.counter = met ? VERDICT_MET : VERDICT_AT_REST, 1},
@@ -100,12 +44,12 @@ struct record move_check_verdict(bool met)
 
 static void judge(struct checking *ch, struct dir *d, const struct record *marker)
 {
-    bool is_same = ballot_cmp(marker->version, d->seen) == 0;
+    bool is_leftover = d->state == DIR_AWAITED && ballot_cmp(marker->version, d->is.seen) == 0;
 
-    ch->mc->met |= !is_same && !ballot_is_none(d->seen);
-    if (marker_is_moving(d->key, marker) && !(is_same && d->state == DIR_AWAITED)) {
+    ch->mc->met |= checked_dir_has_changed(&d->is, marker);
+    if (marker_is_moving(d->is.key, marker) && !is_leftover) {
         d->state = DIR_MOVING;
-        d->seen = marker->version;
+        d->is.seen = marker->version;
     }
 }
 
@@ -118,19 +62,21 @@ static void on_read(void *arg, struct read_result *res)
         judge(ch, slot->item, &res->rec.rec);
     else if (res->err == -EACCES)
         ch->is_denied = true;
-    else if (ch->err == 0 && !ch->job.ending)
+    else if (ch->err == 0 && !ch->job.ending && !(res->err == -EHOSTDOWN && ch->mc->is_lenient))
         ch->err = err_set(&ch->job.why, res->err, "a directory's marker: %s", res->why.msg);
     job_slot_ended(slot);
 }
 
 static int read_some(struct checking *ch)
 {
+    /* The caller's own work needs the rest. */
+    uint32_t timeout_ms = ch->mc->is_lenient ? op_timeout_ms(&ch->job.op) / 4 + 1 : 0;
     int err = ch->err;
 
     while (err == 0 && ch->next < ch->n_dirs && window_has_room(&ch->reads, 0)) {
         struct dir *d = &ch->dirs[ch->next++];
         struct window_slot *slot = window_enter(&ch->reads, d, 0);
-        const struct read_args read = {.key = d->key};
+        const struct read_args read = {.key = d->is.key, .timeout_ms = timeout_ms};
 
         err = window_begun(slot, client_read(ch->job.op.c, &read, on_read, slot));
     }
@@ -170,7 +116,7 @@ static void await_next(struct checking *ch)
         ch->next++;
     if (ch->next < ch->n_dirs) {
         struct dir *d = &ch->dirs[ch->next];
-        const struct await_args args = {d->key, ch->mc->role};
+        const struct await_args args = {d->is.key, ch->mc->role};
 
         d->state = DIR_AWAITED;
         ch->has_waited = true;
@@ -181,7 +127,7 @@ static void await_next(struct checking *ch)
         ch->has_waited = false;
         job_yield(job);
     } else if (ch->is_denied && job->op.key.len > 0) {
-        wait_for(ch, delegate_moves(&job->op, &ch->verdict, on_verdict, ch));
+        wait_for(ch, delegate_moves(&job->op, MOVE_ABANDONED_US, &ch->verdict, on_verdict, ch));
     } else {
         job_finish(job, 0);
     }
@@ -235,12 +181,12 @@ static int take_dirs(struct checking *ch)
     if (mc->dirs.err < 0 || mc->path.err < 0)
         return -ENOMEM;
     for (struct cursor c = cursor_of(buf_span(&mc->dirs)); cursor_left(&c) > 0; n++)
-        (void)decode_dir(&c);
+        (void)move_check_next(&c);
     ch->dirs = calloc(n + 1, sizeof(*ch->dirs));
     if (ch->dirs == NULL)
         return -ENOMEM;
     for (struct cursor c = cursor_of(buf_span(&mc->dirs)); ch->n_dirs < n;)
-        ch->dirs[ch->n_dirs++] = decode_dir(&c);
+        ch->dirs[ch->n_dirs++].is = move_check_next(&c);
     return 0;
 }
 

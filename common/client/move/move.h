@@ -9,10 +9,12 @@
  *   survey.c   finds out how far a move has come
  *   await.c    waits for a move, and takes it over if it is abandoned
  *   check.c    does so for many directories (check.h)
+ *   list.c     a listing that does so
  */
 #ifndef KVFS_COMMON_CLIENT_MOVE_MOVE_H
 #define KVFS_COMMON_CLIENT_MOVE_MOVE_H
 
+#include "common/client/names/move_check.h"
 #include "common/client/names/names.h"
 
 /* A move whose claim stays unchanged for this long is taken over. */
@@ -48,12 +50,6 @@ struct move_args {
  * moves has taken some new names meanwhile; those keys stay under the old one.
  */
 struct op *client_move(struct client *c, const struct move_args *args, op_done_fn *done, void *arg);
-
-enum await_role {
-    AWAIT_OR_COMPLETE,
-    AWAIT_READ_ONLY,    /* has a node complete an abandoned move, as one without the rights does */
-    AWAIT_IF_ABANDONED, /* -EBUSY as soon as the move is seen to advance */
-};
 
 struct await_args {
     struct span key; /* of a marker */

@@ -14,7 +14,8 @@ struct ceilings_args {
 
 /*
  * Appends the ceilings of the source's directories. The spans and *ceilings are borrowed until
- * done(). Ends with 0, -ENOMEM or the error of a read.
+ * done(). Ends with 0, the error of a read or of client_check_moves(), or -ENOENT if the move of a
+ * directory has taken the source away.
  */
 struct op *ceilings_read_dirs(struct client *c, const struct ceilings_args *args, op_done_fn *done,
                               void *arg);

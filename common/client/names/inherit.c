@@ -2,6 +2,9 @@
  * inherit.c - climbs from a key to the nearest marker, and looks for a symlink at each level that
  * has none. If that marker has inheritable rights, descends again and makes each directory that
  * does not exist yet.
+ *
+ * A marker that is missing may be on its way in a move. The check for that runs beside the next
+ * read, so it costs no round.
  */
 #include "common/client/names/inherit.h"
 
@@ -11,6 +14,8 @@
 
 #include "common/base/private_errors.h"
 #include "common/client/names/known_dirs.h"
+#include "common/client/names/move_check.h"
+#include "common/client/register/hooks.h"
 #include "common/client/round/job.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/attrs/rights.h"
@@ -22,6 +27,7 @@
 enum phase {
     PHASE_CLIMB,
     PHASE_READ_NAME, /* of a directory without a marker */
+    PHASE_ASCEND,    /* that is no symlink */
     PHASE_LIST_LINK, /* that is a symlink, which other keys may hide already */
     PHASE_LIST,      /* a directory without a marker exists if it has a key */
     PHASE_REREAD,    /* that key may be of a writer who has just stored the marker */
@@ -40,6 +46,11 @@ struct search {
     bool has_met_link;     /* which shows again once the keys below it are deleted */
     unsigned n_steps;
     struct buf attrs; /* of a new marker */
+
+    enum { MOVES_UNKNOWN, MOVES_CHECKING, MOVES_CHECKED } moves_state;
+    struct move_check moves;
+    struct op *check; /* while MOVES_CHECKING */
+    int check_err;
 };
 
 int inherit_apply(const struct record *dir, struct span key, const struct buf *ceilings,
@@ -174,6 +185,44 @@ static void resume(struct search *s, int err, struct err *why)
     job_resume(s, err, why);
 }
 
+static void start_climb(struct search *s)
+{
+    s->generation = s->in->generation(s->in);
+    s->moves_state = MOVES_UNKNOWN;
+    s->moves = MOVE_CHECK_OF_KEYS;
+    s->moves.patience_ms = op_left_ms(&s->job.op) / 4 * 3 + 1; /* the write needs the rest */
+    s->dir = buf_span(&s->job.op.key);
+    (is_directory(s->dir) ? check_name : climb)(s);
+}
+
+static void on_moves_checked(void *arg, int err, const struct err *why)
+{
+    struct search *s = arg;
+
+    s->check = NULL;
+    s->moves_state = MOVES_CHECKED;
+    if (s->job.ending)
+        return;
+    s->check_err = err;
+    if (err < 0)
+        s->job.why = *why;
+    if (s->job.child == NULL)
+        job_yield(&s->job);
+}
+
+static void check_moves_once(struct search *s, struct span dir)
+{
+    if (s->moves_state != MOVES_UNKNOWN)
+        return;
+    s->moves_state = MOVES_CHECKED;
+    if (dir.len == 0)
+        return;
+    move_check_path(&s->moves, dir);
+    s->check = above(&s->job.op)->check_moves(s->job.op.c, &s->moves, on_moves_checked, s);
+    s->moves_state = s->check != NULL ? MOVES_CHECKING : MOVES_CHECKED;
+    s->check_err = s->check != NULL ? 0 : -ENOMEM;
+}
+
 /* If a directory that was plain loses its quorum, keys on other replicas stay writable. */
 static void on_read(void *arg, struct read_result *res)
 {
@@ -184,6 +233,9 @@ static void on_read(void *arg, struct read_result *res)
         err = 0;
         remember_plain(s);
         end_plain(s);
+    } else if (err == 0 && s->moves_state == MOVES_UNKNOWN &&
+               marker_is_moving(s->dir, &res->rec.rec)) {
+        check_moves_once(s, s->dir); /* and then reads it again */
     } else if (err == 0 && record_is_live(&res->rec.rec)) {
         err = descend(s, &res->rec.rec);
     } else if (err == 0) {
@@ -200,7 +252,7 @@ static void on_name_read(void *arg, struct read_result *res)
     if (res->err == 0 && inherit_is_link(&res->rec.rec))
         s->phase = PHASE_LIST_LINK;
     else if (err == 0)
-        climb(s);
+        s->phase = PHASE_ASCEND;
     resume(s, err, &res->why);
 }
 
@@ -251,9 +303,9 @@ static void on_written(void *arg, struct write_result *res)
 
 /* --- the job ---------------------------------------------------------------------------------- */
 
-static void search_step(struct job *job)
+static void take_step(struct search *s)
 {
-    struct search *s = container_of(job, struct search, job);
+    struct job *job = &s->job;
     struct client *c = job->op.c;
     uint32_t timeout_ms = op_left_ms(&job->op) / 2 + 1; /* the write needs the rest */
     const struct read_args read = {.key = s->dir, .relies = true, .timeout_ms = timeout_ms};
@@ -276,10 +328,32 @@ static void search_step(struct job *job)
         job_await(job, client_read(c, &read, on_read, s));
 }
 
+static void search_step(struct job *job)
+{
+    struct search *s = container_of(job, struct search, job);
+
+    if (s->moves_state == MOVES_CHECKING)
+        return;
+    if (s->moves.met && s->check_err == 0)
+        start_climb(s);
+    else if (s->phase == PHASE_ASCEND)
+        climb(s);
+    if (s->phase == PHASE_READ_NAME && !inherit_is_unmarked(s->in, key_parent(s->dir)))
+        check_moves_once(s, key_parent(s->dir));
+    if (s->check_err < 0)
+        job_finish(job, s->check_err);
+    else
+        take_step(s);
+}
+
 static void search_finish(struct job *job, int err)
 {
+    struct search *s = container_of(job, struct search, job);
+
     (void)err;
-    buf_fini(&container_of(job, struct search, job)->attrs);
+    op_end_now(s->check);
+    move_check_fini(&s->moves);
+    buf_fini(&s->attrs);
 }
 
 static const struct job_type search_type = {sizeof(struct search), OP_OF_NODE, search_step,
@@ -290,10 +364,8 @@ static struct op *begin(struct search *s, struct inheritance *in, op_done_fn *do
     s->job.done = done;
     s->job.arg = arg;
     s->in = in;
-    s->generation = in->generation(in);
-    s->dir = buf_span(&s->job.op.key);
-    s->last = key_parent(s->dir);
-    (is_directory(s->dir) ? check_name : climb)(s);
+    s->last = key_parent(buf_span(&s->job.op.key));
+    start_climb(s);
     return &s->job.op;
 }
 

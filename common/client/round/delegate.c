@@ -3,7 +3,6 @@
 
 #include <errno.h>
 
-#include "common/client/move/move.h"
 #include "common/client/round/ask.h"
 
 struct delegation {
@@ -88,11 +87,12 @@ struct op *delegate_parents(struct op *parent, op_done_fn *done, void *arg)
     return delegate(parent, MSG_SETTLE | MSG_PARENTS, NULL, done, arg);
 }
 
-struct op *delegate_moves(struct op *parent, struct record_copy *out, op_done_fn *done, void *arg)
+struct op *delegate_moves(struct op *parent, uint64_t wait_us, struct record_copy *out,
+                          op_done_fn *done, void *arg)
 {
     struct op *op = delegate(parent, MSG_SETTLE_MOVES, out, done, arg);
 
-    if (op != NULL) /* the node first sees the move stand still, and gets half of the time */
-        op->deadline_us += 4 * (uint64_t)MOVE_ABANDONED_US;
+    if (op != NULL) /* a node gets half of the time, and then has the move to complete */
+        op->deadline_us += 4 * wait_us;
     return op;
 }

@@ -22,6 +22,8 @@ void s3_write(struct s3_request *rq, struct span key, edit_fn *edit, s3_step *th
 void s3_copy(struct s3_request *rq, const struct key_copy_args *args, s3_step *then); /* likewise */
 /* Runs an operation of the client, whose ctx is the request. */
 void s3_run(struct s3_request *rq, cluster_start_fn *start, s3_step *then);
+/* Runs the check in rq->moves. */
+void s3_await_moves(struct s3_request *rq, s3_step *then);
 
 int64_t s3_now_ns(const struct s3_request *rq);
 /* For an edit: deletes the key, or returns -EALREADY. */

@@ -9,6 +9,7 @@
 
 #include <limits.h>
 
+#include "common/cluster/cluster_move.h"
 #include "node/routes/service.h"
 #include "node/routes/upload.h"
 #include "node/s3/protocol/content.h"
@@ -113,6 +114,7 @@ struct s3_request {
     s3_step *with_memory; /* follows s3_begin_work() */
 
     struct s3_call call;
+    struct move_call moves;
     struct read_result read; /* the results of the latest calls */
     struct write_result written;
     struct list_result listed;

@@ -102,10 +102,36 @@ static void reply_many(struct s3_request *rq)
     s3_reply_xml(rq, &r, "DeleteResult");
 }
 
-static void delete_many(struct s3_request *rq)
+static void write_many(struct s3_request *rq)
 {
     static const struct each_ops ops = {
         .key = key_if_allowed, .may_delete = may_delete, .on_deleted = on_deleted};
+
+    s3_each(rq, &ops, ((struct deletion *)rq->state)->list.n, reply_many);
+}
+
+static void await_moves_of_many(struct s3_request *rq)
+{
+    const struct deletion *d = rq->state;
+    struct buf key = {0};
+    int err = 0;
+
+    rq->moves.check = MOVE_CHECK_OF_KEYS;
+    for (size_t i = 0; err == 0 && i < d->list.n; i++) {
+        buf_clear(&key);
+        key_if_allowed(rq, i, &key);
+        move_check_path(&rq->moves.check, buf_span(&key));
+        err = key.err;
+    }
+    buf_fini(&key);
+    if (err < 0)
+        s3_fail_errno(rq, err, NULL);
+    else
+        s3_await_moves(rq, write_many);
+}
+
+static void delete_many(struct s3_request *rq)
+{
     struct deletion *d = rq->state;
     struct err why;
     enum s3_code code = key_list_parse(buf_span(&rq->document), &d->list, &why);
@@ -113,7 +139,7 @@ static void delete_many(struct s3_request *rq)
     if (code != S3_OK)
         s3_fail(rq, code, "%s", why.msg);
     else
-        s3_each(rq, &ops, d->list.n, reply_many);
+        await_moves_of_many(rq);
 }
 
 static void fini(void *state)

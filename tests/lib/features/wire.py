@@ -13,6 +13,7 @@ KINDS = re.findall(r"^ +MSG_(\w+)", re.search(r"enum message_kind {.*?};", _head
 FLAGS = {name: int(bit) << int(shift or 0)
          for name, bit, shift in re.findall(r"^ +MSG_(\w+) = (\d+)(?: << (\d+))?", _header, re.M) if name not in KINDS}
 FLAGS |= {name: 1 << int(shift) for name, shift in re.findall(r"#define MSG_(\w+) \(UINT32_C\(1\) << (\d+)\)", _header)}
+FLAGS["SETTLE_MOVES"] = FLAGS["SETTLE"] | FLAGS["RESOLVE"] | FLAGS["PARENTS"]
 NONE = 0xFFFFFFFF
 
 

@@ -6,6 +6,7 @@
  * the item, however it moves meanwhile.
  */
 #include <stdio.h>
+#include <string.h>
 
 #include "common/base/minmax.h"
 #include "tests/whole/report/tally.h"
@@ -20,7 +21,8 @@ struct moving {
     bool is_directory;
     struct log_model log;
     unsigned n_names;
-    unsigned first; /* it has had this name, so it can have no earlier one */
+    unsigned latest_left; /* the old name of the rename that has returned last */
+    unsigned first;       /* it has had this name, so it can have no earlier one */
     /* Write-behind may lose renames, so that holds only for this session. NULL: for all. */
     const struct session *first_for;
     const struct session *renamers[NAMES_MAX]; /* who has moved it away from each name */
@@ -137,6 +139,7 @@ static void move(struct moving *m, unsigned from, struct program *p)
             m->renamers[from] == NULL || (is_write_behind(m) && m->renamers[from] != p->session),
             "two renames of %s succeed", name_of(m, from).text);
     m->renamers[from] = p->session;
+    m->latest_left = from;
 }
 
 static void append(struct moving *m, unsigned at, struct program *p)
@@ -178,6 +181,39 @@ static void step(void *model, struct program *p)
         (void)is_still_there(m, at, p, read_log(p, log_at(m, (unsigned)at).text, &m->log));
 }
 
+/* Once a rename has returned, its old name has nothing for HTTP, though keys may still move. */
+static void use_old_name(void *model, struct program *p)
+{
+    struct moving *m = model;
+    unsigned i = m->latest_left;
+    struct key dir = key_of("%s/", name_of(m, i).text), query = key_of("?prefix=%s", dir.text);
+    struct key file = key_of("%sfile%u", dir.text, (unsigned)draw_between(0, N_SIBLINGS - 1));
+    struct key source = key_of("?copy_from=%s", file.text);
+    struct key copy = key_of("%scopy", m->site.dir.text);
+    const struct {
+        struct http_call call;
+        const char *response; /* a part of it; NULL: it is 404 */
+    } uses[] = {
+        {{"DELETE", "/kv", .query = query.text}, "\"deleted\":0"},
+        {{"GET", "/kv", .query = query.text}, "\"keys\":[]"},
+        {{"DELETE", .key = file.text}, NULL},
+        {{"POST", copy.text, .query = source.text}, NULL},
+    };
+    auto use = &uses[draw_between(0, sizeof(uses) / sizeof(uses[0]) - 1)];
+    struct net_response r;
+    int err;
+
+    if (m->renamers[i] == NULL)
+        return;
+    err = do_http(p, use->call, &r);
+    if (err != -ENOENT && succeeded(p, err))
+        REQUIRE(ATOMIC,
+                use->response != NULL &&
+                    memmem(r.body.data, r.body.len, use->response, strlen(use->response)) != NULL,
+                "%s finds a key in %s after its rename", use->call.method, dir.text);
+    net_response_fini(&r);
+}
+
 static void check_at_end(void *model, struct program *p)
 {
     struct moving *m = model;
@@ -214,5 +250,10 @@ static void set_up_directory(void *model, struct program *p)
 
 const struct workload file_moves = {"renames",   ANY_AREA, sizeof(struct moving),
                                     set_up_file, step,     .check_at_end = check_at_end};
-const struct workload directory_moves = {"directory-moves", ANY_AREA, sizeof(struct moving),
-                                         set_up_directory,  step,     .check_at_end = check_at_end};
+const struct workload directory_moves = {"directory-moves",
+                                         ANY_AREA,
+                                         sizeof(struct moving),
+                                         set_up_directory,
+                                         step,
+                                         use_old_name,
+                                         .check_at_end = check_at_end};
