@@ -88,6 +88,7 @@ nav:
       - internals/csi-provisioner.md
       - internals/formats.md
       - internals/archive.md
+      - internals/tree-writer.md
       - internals/offsite.md
       - internals/redis-store.md
       - internals/testing.md

@@ -18,7 +18,7 @@ LAYERS = {
              "activity", "salvage", "repair", "upkeep", "status", "http", "page", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
-    "ctl": ["archive", "base", "status", "watch", "backup", "usage", "activity", "snapshot", "tree", "ring",
+    "ctl": ["archive", "base", "status", "watch", "write", "backup", "usage", "activity", "snapshot", "tree", "ring",
             "security", "deploy", "failover", "offsite", "offsite/job", "offsite/restore", ""],
     "csi": ["base", "grpc", "host", "kube", "plugin", "provisioner", "volumes"],
 }

@@ -90,6 +90,8 @@ PRIVATE_ERROR(OVERWRITTEN, 7020);
 PRIVATE_ERROR(DELETION_OVERTAKEN, 8000);
 /* The name to be replaced has hard links, and must be deleted first. */
 PRIVATE_ERROR(NAME_IS_LINKED, 8001);
+/* The marker to be replaced has a claim or an origin. */
+PRIVATE_ERROR(DIRECTORY_MOVING, 8002);
 
 /* --- ctl: failures that come with a message, which is all that a command shows of them --- */
 

@@ -12,11 +12,14 @@
 #include "ctl/activity/logs.h"
 #include "ctl/base/operand.h"
 #include "ctl/base/output.h"
+#include "ctl/base/path.h"
+#include "ctl/write/absence.h"
 
 #define SINCE_DEFAULT "1d"
 
 struct inquiry {
     struct ctl *ctl;
+    struct span path;
     struct merged_log log;
     struct catalog catalog;
     bool has_catalog;
@@ -94,7 +97,9 @@ static bool add_undo(const struct inquiry *q, const struct deletion_run *run, st
     buf_add_str(out, " snapshot restore");
     add_word(out, s->name);
     if (run->shared.len > 0) {
-        buf_add_str(out, key_is_marker(run->shared) ? " --prefix" : " --path");
+        buf_add_str(out, path_is_of_mount(run->shared) ? " --key-prefix"
+                         : key_is_marker(run->shared)  ? " --prefix"
+                                                       : " --path");
         add_word(out, run->shared);
     }
     buf_addf(out, " --deleted-by %s", run_id_text(run).text);
@@ -181,7 +186,8 @@ static int print_text(struct inquiry *q, bool lists, const char *since)
                 add_run(q, &t, &q->log.runs[i]);
         rc = table_print(&t);
     } else {
-        output_line("The logs have no such deletion within %s.", since);
+        output_line("The logs have no such deletion in %.*s within %s.",
+                    (int)path_shown(q->path).len, path_shown(q->path).data, since);
     }
     if (q->has_doubt)
         output_line("(?) Too few nodes have logged it, or this client only completed it.");
@@ -231,7 +237,7 @@ static int read_catalog(struct inquiry *q, struct err *err)
 
 static int run(struct ctl *ctl, struct err *err)
 {
-    const char *path = ctl_option(ctl, "path"), *since = ctl_option(ctl, "since");
+    const char *since = ctl_option(ctl, "since");
     bool lists = ctl_option(ctl, "list") != NULL;
     struct inquiry q = {.ctl = ctl};
     struct members members = {0};
@@ -241,21 +247,24 @@ static int run(struct ctl *ctl, struct err *err)
 
     if (operand_age("--since", since != NULL ? since : SINCE_DEFAULT, &seconds, err) != EXIT_OK)
         return EXIT_USAGE;
-    if (path != NULL && strlen(path) > KEY_LEN_MAX)
-        return err_set(err, EXIT_USAGE, "--path: a key has at most %u bytes", KEY_LEN_MAX);
-    if (path != NULL)
-        output_warn_if_path(path);
+    rc = path_resolve_option(ctl, "path", PATH_ENTRY, PATH_LOOKS, &q.path, err);
+    if (rc != EXIT_OK)
+        return rc;
     rc = members_find(ctl, &members, err);
     if (rc == 0)
         rc = read_catalog(&q, err);
     if (rc == 0) {
         since_us = cluster_now(ctl->cluster).now_us;
         since_us -= min_u64((uint64_t)seconds, since_us / 1000000) * 1000000;
-        rc = logs_fetch(&members, span_str(path != NULL ? path : ""), since_us, &q.log, err);
+        rc = logs_fetch(&members, q.path, since_us, &q.log, err);
     }
     if (rc == 0 && since != NULL && q.log.begins_us > since_us)
         output_warn("warning: --since %s reaches beyond the logs, which begin at %s", since,
                     time_text(q.log.begins_us).text);
+    if (rc == 0 && q.log.n_events == 0 && q.path.len > 0 && q.has_catalog &&
+        (rc = absence_check(ctl->cluster, q.path, err)) == -ENOENT)
+        err_wrap(err, rc, "the logs have no such deletion within %s",
+                 since != NULL ? since : SINCE_DEFAULT);
     if (rc == 0)
         rc = ctl->json ? print_json(&q, lists)
                        : print_text(&q, lists, since != NULL ? since : SINCE_DEFAULT);
@@ -270,7 +279,7 @@ const struct command deletions_command = {
     .details = "The output ends with the command that brings back the keys of the largest run.",
     .example = "--path team/docs --since 2h",
     .manual = "activity.md",
-    .options = {{.name = "path", .value = "KEY", .help = "Show only this file or directory."},
+    .options = {{.name = "path", .value = "PATH", .help = "Show only this file or directory."},
                 {.name = "since",
                  .value = "DURATION",
                  .fallback = "`" SINCE_DEFAULT "`",

@@ -11,6 +11,7 @@
 #include "common/base/text.h"
 #include "ctl/activity/sample.h"
 #include "ctl/base/output.h"
+#include "ctl/base/path.h"
 #include "ctl/base/stop.h"
 #include "ctl/usage/document.h"
 
@@ -288,7 +289,7 @@ static int show(const struct ctl *ctl, struct top t, const struct sample *before
 
 /* --- the command ------------------------------------------------------------------------------ */
 
-static int parse(const struct ctl *ctl, struct top *t, unsigned *seconds, struct err *err)
+static int parse(struct ctl *ctl, struct top *t, unsigned *seconds, struct err *err)
 {
     const char *sort = ctl_option(ctl, "sort");
 
@@ -296,13 +297,10 @@ static int parse(const struct ctl *ctl, struct top *t, unsigned *seconds, struct
         t->sort++;
     if (t->sort == N_MEASURES)
         return err_set(err, EXIT_USAGE, "--sort %.100s: must be requests, read or written", sort);
-    if (ctl->n_operands > 0) {
-        t->prefix = span_str(ctl->operands[0]);
-        output_warn_if_path(ctl->operands[0]);
-    }
-    if (t->prefix.len > KEY_LEN_MAX)
-        return err_set(err, EXIT_USAGE, "a prefix has at most %u bytes", KEY_LEN_MAX);
-    return ctl_option_number(ctl, "every", EVERY_S_MAX, seconds, err);
+    if (ctl_option_number(ctl, "every", EVERY_S_MAX, seconds, err) != EXIT_OK)
+        return EXIT_USAGE;
+    return path_resolve(ctl, ctl->n_operands > 0 ? ctl->operands[0] : "", PATH_PREFIX, PATH_LOOKS,
+                        &t->prefix, err);
 }
 
 static int run(struct ctl *ctl, struct err *err)
@@ -313,10 +311,10 @@ static int run(struct ctl *ctl, struct err *err)
     struct buf target = {0};
     unsigned seconds = SAMPLE_S;
     struct top t = {0};
-    int rc;
+    int rc = parse(ctl, &t, &seconds, err);
 
-    if (parse(ctl, &t, &seconds, err) != EXIT_OK)
-        return EXIT_USAGE;
+    if (rc != EXIT_OK)
+        return rc;
     buf_addf(&target, "/activity?seconds=%u&prefix=", seconds + WATCH_MARGIN_S);
     text_uri_encode(&target, t.prefix, SLASHES_KEPT);
     buf_u8(&target, 0);

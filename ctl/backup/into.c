@@ -1,21 +1,18 @@
 /* into.c - reads --into, and puts it before keys. */
 #include "ctl/backup/into.h"
 
-#include "common/proto/attrs/marker.h"
+#include "ctl/base/path.h"
 
-int into_parse(const struct ctl *ctl, struct span selected, struct buf *out, struct err *err)
+int into_parse(struct ctl *ctl, struct span selected, struct span *out, struct err *err)
 {
-    const char *dir = ctl_option(ctl, "into");
+    int rc = path_resolve_option(ctl, "into", PATH_NEW_DIRECTORY, PATH_CHANGES, out, err);
 
-    if (dir != NULL && (dir[0] == '\0' || dir[0] == '/'))
-        return err_set(err, EXIT_USAGE,
-                       "--into needs a directory of the cluster, without a leading '/'");
-    if (dir != NULL)
-        buf_addf(out, "%s%s", dir, key_is_marker(span_str(dir)) ? "" : "/");
-    if (out->len + selected.len > KEY_LEN_MAX)
+    if (rc == EXIT_OK && out->len == 0 && ctl_option(ctl, "into") != NULL)
+        return err_set(err, EXIT_USAGE, "--into needs a directory below the cluster's root");
+    if (rc == EXIT_OK && out->len + selected.len > KEY_LEN_MAX)
         return err_set(err, -ENAMETOOLONG, "the path to restore is longer than %u bytes",
                        KEY_LEN_MAX);
-    return out->err;
+    return rc;
 }
 
 void into_add_key(struct buf *out, struct span into, const struct tar_member *m)

@@ -1,4 +1,4 @@
-/* into.h - --into, with which any restore puts its keys below another directory. No call blocks. */
+/* into.h - --into, with which any restore puts its keys below another directory. */
 #ifndef KVFS_CTL_BACKUP_INTO_H
 #define KVFS_CTL_BACKUP_INTO_H
 
@@ -12,13 +12,13 @@
 /* clang-format on */
 
 /*
- * Appends the directory's prefix; nothing without the option. `selected` is the prefix or path that
- * will follow it. Returns EXIT_OK, EXIT_USAGE, -ENAMETOOLONG or -ENOMEM.
+ * Sets *out to the directory's prefix, as path_resolve() does; it is empty without the option.
+ * `selected` is the prefix or path that will follow it.
  */
-int into_parse(const struct ctl *ctl, struct span selected, struct buf *out, struct err *err);
+int into_parse(struct ctl *ctl, struct span selected, struct span *out, struct err *err);
 /*
- * Appends the key at which a member is restored. The root of a backup stays the root, since its
- * rights guard all keys. That of another archive becomes the directory itself, as with `tar -C`.
+ * Appends the key at which a member is restored. The root of another archive becomes the directory
+ * itself, as with `tar -C`. That of a backup keeps its key, and the loader passes on its rights.
  */
 void into_add_key(struct buf *out, struct span into, const struct tar_member *m);
 

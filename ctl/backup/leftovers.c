@@ -2,9 +2,8 @@
  * leftovers.c - compares a listing with the hashes of the backup's keys. A collision can only spare
  * a key.
  *
- * A directory is in the backup if any of its keys is. Other directories are deleted after their
- * entries, the deepest first, so that none is left soft-deleted. The root's key is no leftover:
- * deleting it would open the whole cluster.
+ * A directory is in the backup if any of its keys is. The root's key is no leftover: deleting it
+ * would open the whole cluster.
  */
 #include "ctl/backup/leftovers.h"
 
@@ -17,9 +16,9 @@
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 #include "ctl/archive/member.h"
-#include "ctl/backup/deleter.h"
 #include "ctl/backup/placement.h"
 #include "ctl/base/output.h"
+#include "ctl/write/at_rest.h"
 
 #define N_NAMED_MAX 20u
 #define PAGE_LEN 1000u
@@ -31,9 +30,6 @@ struct sweep {
     const struct leftovers *leftovers;
     struct load *load;
     bool deletes;
-    struct buf directories; /* to be deleted: the key as by buf_bytes16(), and its state's digest */
-    size_t depth_max;       /* of those */
-    struct deleter deleter;
 };
 
 /* --- the backup's names ----------------------------------------------------------------------- */
@@ -119,9 +115,10 @@ static void leave(struct sweep *s, struct span key, const char *reason)
         output_warn("'%.*s' is not in the backup, %s", (int)key.len, key.data, reason);
 }
 
-static int on_deleted(void *sweep, struct span key, int rc)
+static int on_deleted(void *sweep, const struct key_change *c, int rc)
 {
     struct sweep *s = sweep;
+    struct span key = c->key;
 
     if (rc == 0)
         s->load->n_deleted++;
@@ -132,15 +129,6 @@ static int on_deleted(void *sweep, struct span key, int rc)
     else if (rc != -ENOENT)
         return rc;
     return 0;
-}
-
-static size_t depth_of(struct span key)
-{
-    size_t depth = 0;
-
-    for (size_t i = 0; i < key.len; i++)
-        depth += key.data[i] == '/';
-    return depth;
 }
 
 static bool is_leftover(const struct sweep *s, const struct entry *e)
@@ -160,13 +148,12 @@ static int handle_leftover(struct sweep *s, const struct entry *e)
         s->load->n_deleted++;
         if (s->load->mode == LOAD_LIST)
             output_line("Would delete %.*s", (int)e->key.len, e->key.data);
-    } else if (key_is_marker(e->key)) {
-        buf_bytes16(&s->directories, e->key);
-        buf_u64(&s->directories, listed_state_of(e).digest);
-        s->depth_max = max_u64(s->depth_max, depth_of(e->key));
-        return s->directories.err;
+        return tree_writer_check_key(s->load->writer, e->key);
     } else {
-        return deleter_add(&s->deleter, e->key, listed_state_of(e));
+        return tree_writer_add(s->load->writer,
+                               &(struct key_change){CHANGE_DELETE, e->key,
+                                                    .listed = listed_state_of(e),
+                                                    .on_end = on_deleted, .ctx = s});
     }
     return 0;
 }
@@ -182,7 +169,7 @@ static int list_page(struct sweep *s, struct span prefix, uint32_t limit, struct
                              .may_pause = limit > 1,
                              .as_keys = true};
     struct list_result next = {0};
-    int rc = cluster_list(s->load->cluster, &args, NULL, &next);
+    int rc = at_rest_list(s->load->cluster, &args, &next);
 
     list_result_fini(page);
     *page = next;
@@ -206,7 +193,6 @@ static int sweep_prefix(struct sweep *s, struct span prefix)
         entries = cursor_of(buf_span(&page.entries));
         while (rc == 0 && (rc = check_stop(s)) == 0 && entry_next(&entries, &e) == 1)
             rc = is_leftover(s, &e) ? handle_leftover(s, &e) : 0;
-        rc = deleter_wait(&s->deleter, rc);
     } while (rc == 0 && page.more);
     list_result_fini(&page);
     return rc;
@@ -225,7 +211,7 @@ static int sweep_key(struct sweep *s, struct span key)
         rc = 0;
     } else if (rc == 0 && entry_next(&entries, &e) == 1 && span_eq(e.key, key) &&
                is_leftover(s, &e)) {
-        rc = deleter_wait(&s->deleter, handle_leftover(s, &e));
+        rc = handle_leftover(s, &e);
     }
     list_result_fini(&page);
     return rc;
@@ -257,21 +243,6 @@ static int sweep_covered(struct sweep *s, struct span covered, struct key_select
     return rc;
 }
 
-static int delete_directories(struct sweep *s, size_t depth)
-{
-    struct cursor c = cursor_of(buf_span(&s->directories));
-    int rc = 0;
-
-    while (rc == 0 && cursor_left(&c) > 0 && (rc = check_stop(s)) == 0) {
-        struct span key = cursor_bytes16(&c);
-        struct listed_state state = {.digest = cursor_u64(&c)};
-
-        if (depth_of(key) == depth)
-            rc = deleter_add(&s->deleter, key, state);
-    }
-    return deleter_wait(&s->deleter, rc);
-}
-
 static int sweep_range(struct sweep *s, struct key_selection range)
 {
     struct cursor c = cursor_of(buf_span(&s->leftovers->covered));
@@ -283,9 +254,7 @@ static int sweep_range(struct sweep *s, struct key_selection range)
         if (!is_below_covered(s->leftovers, covered)) /* a directory may follow its entries */
             rc = sweep_covered(s, covered, range);
     }
-    for (size_t depth = s->depth_max; rc == 0 && depth > 0; depth--)
-        rc = delete_directories(s, depth);
-    return rc;
+    return tree_writer_finish(s->load->writer, rc);
 }
 
 static void print_total(const struct load *load, bool is_whole)
@@ -308,12 +277,9 @@ int leftovers_finish(struct leftovers *l, struct key_selection range, bool is_wh
     is_whole &= load->n_damaged + load->n_missing + load->n_reserved + load->n_broken_links == 0;
     is_whole &= load->n_refused == 0;
     s.deletes = load->deletes && is_whole;
-    deleter_init(&s.deleter, load->cluster, on_deleted, &s, load->err);
     rc = sweep_range(&s, range);
-    buf_fini(&s.directories);
     if (rc == 0)
         rc = placement_withdraw(load);
-    buf_fini(&load->hidden);
     if (rc < 0 && s.deletes && load->mode == LOAD_STORE)
         return err_wrap(load->err, rc,
                         "the keys are restored, but --delete failed after deleting %" PRIu64,

@@ -11,8 +11,7 @@
  *     leftovers_fini(&l);
  *
  * All keys and prefixes are named as in the cluster, and are not borrowed. One thread. Only
- * leftovers_finish() blocks. Memory: a slot of an id_map for each key of the backup, and the names
- * of the directories to be deleted.
+ * leftovers_finish() blocks. Memory: a slot of an id_map for each key of the backup.
  */
 #ifndef KVFS_CTL_BACKUP_LEFTOVERS_H
 #define KVFS_CTL_BACKUP_LEFTOVERS_H

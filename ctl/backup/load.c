@@ -21,6 +21,22 @@ void load_read_options(struct load *load, const struct ctl *ctl)
     load->overwrite = load->deletes || ctl_option(ctl, "overwrite") != NULL;
 }
 
+int load_prepare(struct load *load)
+{
+    int rc = tree_writer_new(load->cluster, load->target, load->err, &load->writer);
+
+    if (rc == 0)
+        rc = tree_writer_check_key(load->writer, load->target);
+    return rc < 0 ? err_wrap(load->err, rc, "nothing was restored") : 0;
+}
+
+void load_release(struct load *load)
+{
+    tree_writer_free(load->writer);
+    buf_fini(&load->mixtures.examples);
+    buf_fini(&load->hidden);
+}
+
 void load_preview(struct load *load, struct span key, uint64_t n_bytes)
 {
     load->progress->n_keys++;
@@ -42,7 +58,7 @@ static int print_counts(const struct load *load, bool json, const char *verb)
 
     list_date(load->last_change_ns, changed);
     if (!json) {
-        progress_print(load->progress, stdout, verb);
+        progress_print_of(load->progress, verb, load->target);
         if (load->last_change_ns > 0)
             printf("The newest key was changed on %.10s at %.8s UTC.\n", changed,
                    changed + strlen("YYYY-MM-DDT"));
@@ -60,6 +76,8 @@ static int print_counts(const struct load *load, bool json, const char *verb)
         return 0;
     }
     json_begin(&j, '{');
+    if (load->target.len > 0)
+        json_field_key(&j, "path", load->target);
     progress_json(load->progress, &j);
     field_number(&j, "skipped", load->n_existing + load->n_broken_links + load->n_reserved);
     if (load->last_change_ns > 0)
@@ -72,6 +90,8 @@ static int print_counts(const struct load *load, bool json, const char *verb)
         field_number(&j, "left", load->n_left);
     if (load->n_refused > 0)
         field_number(&j, "refused", load->n_refused);
+    if (load->mixtures.n > 0)
+        field_number(&j, "mixed_directories", load->mixtures.n);
     if (load->n_damaged > 0)
         field_number(&j, "damaged", load->n_damaged);
     if (load->n_missing > 0)
@@ -92,6 +112,7 @@ int load_report(const struct load *load, bool json, const char *verb)
 
     if (rc < 0)
         return rc;
+    mixtures_print(&load->mixtures, output_warn);
     if (load->has_unknown_damage)
         return err_set(load->err, EXIT_FAILED, "the backup is damaged; check each restored file");
     if (load->n_damaged > 0)

@@ -1,10 +1,12 @@
-/* load.h - the arguments, counts and report of a restore. Calls block only to print. */
+/* load.h - the arguments, counts and report of a restore. Calls may block. */
 #ifndef KVFS_CTL_BACKUP_LOAD_H
 #define KVFS_CTL_BACKUP_LOAD_H
 
+#include "ctl/backup/databases.h"
 #include "ctl/backup/selection.h"
 #include "ctl/backup/settings.h"
 #include "ctl/base/progress.h"
+#include "ctl/write/tree_writer.h"
 
 enum load_mode {
     LOAD_STORE,
@@ -16,6 +18,9 @@ enum load_mode {
 struct load {
     struct cluster *cluster;
     struct key_selection selection; /* other keys are left out */
+    struct span into;               /* which those have in front already, as have the next two */
+    struct span target;             /* the prefix of all keys that are restored */
+    bool is_path;                   /* the user has named that with --path */
     bool overwrite;
     bool deletes; /* the keys that the backup lacks (leftovers.h); needs overwrite */
     enum load_mode mode;
@@ -24,6 +29,8 @@ struct load {
     bool has_saved_prefix;   /* the backup has all keys that begin with ... */
     size_t saved_prefix_len; /* ... so many bytes of its own keys */
 
+    struct tree_writer *writer; /* see load_prepare() */
+    struct mixtures mixtures;
     struct buf hidden;  /* keys that await placement_withdraw(), each as by buf_bytes16() */
     uint64_t n_refused; /* members */
     uint64_t n_existing, n_broken_links, n_expired, n_incomplete;
@@ -50,6 +57,9 @@ struct load {
 
 /* Sets mode, overwrite and deletes from the LOAD_OPTIONS of a command. */
 void load_read_options(struct load *load, const struct ctl *ctl);
+/* Makes the writer, once the arguments are set. -EBUSY: a mount holds the target. */
+int load_prepare(struct load *load);
+void load_release(struct load *load); /* also without that */
 /* Returns the mode that --dry-run and --json ask for. */
 enum load_mode load_mode_of(const struct ctl *ctl);
 /* In a dry run, takes the place of storing a key. */

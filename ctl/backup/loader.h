@@ -10,7 +10,7 @@
 
 struct loader;
 
-int loader_new(struct load *load, struct loader **out); /* borrows *load */
+int loader_new(struct load *load, struct loader **out); /* borrows *load, after load_prepare() */
 /*
  * Reads the value if it is needed, and begins to store the member. If the value's source fails, the
  * key stays as it is, and further members may follow. A dry run accepts the value {0}.

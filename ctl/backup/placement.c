@@ -9,7 +9,7 @@
 
 #include "common/client/names/inherit.h"
 #include "common/proto/key_class.h"
-#include "ctl/backup/markers.h"
+#include "ctl/write/markers.h"
 
 #define KEY_SHOWN_MAX 200
 
@@ -123,6 +123,26 @@ static int place_beside_dir(struct known_keys *keys, const struct load *load,
                    "a directory of that name is not empty; move it away, or pass --delete");
 }
 
+/* Another archive may have the database after its log, and will then overwrite that too. */
+static int place_log(struct known_keys *keys, const struct load *load, const struct tar_member *m,
+                     struct place *p)
+{
+    struct span database = database_of_log(m->key);
+    int rc;
+
+    if (database.len == 0 || (load->is_path && span_eq(m->key, load->target)) ||
+        (m->is_imported && load->overwrite && selection_has(load->selection, database)))
+        return 0;
+    rc = database_is_other(keys, database, &p->is_old_log);
+    if (rc < 0 || !p->is_old_log)
+        return rc;
+    p->verdict = PLACE_REFUSED;
+    return err_set(&p->why, 0,
+                   "it would be applied to '%.*s', which is not the saved one; restore both, or "
+                   "name it with --path",
+                   shown_len(database), database.data);
+}
+
 int placement_find(struct known_keys *keys, const struct load *load, const struct tar_member *m,
                    struct place *out)
 {
@@ -146,8 +166,8 @@ int placement_find(struct known_keys *keys, const struct load *load, const struc
         out->verdict = PLACE_TAKEN;
     else if (!key_is_marker(m->key) && !m->is_shadowed && m->key.len < KEY_LEN_MAX &&
              !member_is_root(m->key, &m->rec))
-        return place_beside_dir(keys, load, m, own, out);
-    return 0;
+        rc = place_beside_dir(keys, load, m, own, out);
+    return rc == 0 && out->verdict == PLACE_FREE ? place_log(keys, load, m, out) : rc;
 }
 
 int placement_note(struct known_keys *keys, const struct tar_member *m)
@@ -155,6 +175,21 @@ int placement_note(struct known_keys *keys, const struct tar_member *m)
     unsigned flag = S_ISLNK(m->rec.mode) ? KNOWN_SHADOWED_SYMLINK : KNOWN_SHADOWED_FILE;
 
     return m->is_shadowed ? known_keys_change(keys, m->key, 0, flag) : 0;
+}
+
+int placement_keep(struct known_keys *keys, struct load *load, const struct tar_member *m)
+{
+    unsigned flags;
+    int rc;
+
+    if (key_is_marker(m->key) || m->copy_of.len > 0)
+        return 0;
+    rc = known_keys_note_saved(keys, m->key, &m->rec);
+    if (rc == 0)
+        rc = known_keys_find(keys, m->key, &flags);
+    if (rc < 0 || known_keys_is_as_saved(keys, m->key))
+        return rc;
+    return mixtures_note_changed(&load->mixtures, keys, m->key);
 }
 
 int placement_take(struct known_keys *keys, const struct tar_member *m, const struct place *p)
@@ -194,7 +229,7 @@ int placement_withdraw(struct load *load)
 {
     struct known_keys keys = {load->cluster, load->selection.prefix, .err = load->err};
     struct cursor c = cursor_of(buf_span(&load->hidden));
-    struct buf dir = {0}, withdrawn = {0};
+    struct buf dir = {0};
     int rc = load->hidden.err;
 
     while (rc == 0 && cursor_left(&c) > 0) {
@@ -207,14 +242,11 @@ int placement_withdraw(struct load *load)
         if (rc == 0 && (flags & (KNOWN_EXISTS | KNOWN_HAS_ENTRIES))) {
             load_refuse(load, key, "a directory of that name was not deleted; move it away");
             load->progress->n_keys--;
-            buf_bytes16(&withdrawn, key);
+            rc = tree_writer_clear(load->writer, key);
         }
     }
-    if (rc == 0)
-        rc = markers_delete(load->cluster, &withdrawn, load->err);
     known_keys_fini(&keys);
     buf_fini(&dir);
-    buf_fini(&withdrawn);
     buf_fini(&load->hidden);
     return rc;
 }

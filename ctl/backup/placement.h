@@ -7,7 +7,7 @@
 #define KVFS_CTL_BACKUP_PLACEMENT_H
 
 #include "ctl/archive/member.h"
-#include "ctl/backup/known_keys.h"
+#include "ctl/write/known_keys.h"
 #include "ctl/backup/load.h"
 
 enum place_verdict {
@@ -19,6 +19,7 @@ enum place_verdict {
 
 struct place {
     enum place_verdict verdict;
+    bool is_old_log;     /* that is the reason for PLACE_REFUSED (databases.h) */
     bool may_replace;    /* the member's own key */
     struct span new_dir; /* the outermost directory that the member creates; borrows its key */
     struct buf obstacle; /* a key to be deleted first; the caller frees it */
@@ -30,6 +31,8 @@ int placement_find(struct known_keys *keys, const struct load *load, const struc
                    struct place *out);
 /* Notes a member of the backup, whatever becomes of it. */
 int placement_note(struct known_keys *keys, const struct tar_member *m);
+/* Notes that the key of the member exists, and stays. */
+int placement_keep(struct known_keys *keys, struct load *load, const struct tar_member *m);
 /* Notes that the member takes this place. */
 int placement_take(struct known_keys *keys, const struct tar_member *m, const struct place *p);
 /*

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "common/base/hash.h"
+#include "common/base/minmax.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/archive/reader.h"
 #include "ctl/backup/coverage.h"
@@ -19,9 +20,8 @@ struct restore {
     struct load load;
     struct loader *loader;
     struct reader *reader;
-    struct key_selection typed; /* as the archive names its keys */
-    struct buf into;
-    struct buf selected, key, copy_of, prefix; /* these have `into` in front */
+    struct key_selection typed;                /* as the archive names its keys */
+    struct buf selected, key, copy_of, prefix; /* these have --into in front */
     /* By the hash of an unselected key: the first selected link to it, which gets the file. */
     struct link_table stand_ins;
     struct coverage coverage;
@@ -138,7 +138,7 @@ static void name_gaps(struct restore *r)
 
 static struct span below_into(const struct restore *r, struct span key, struct buf *storage)
 {
-    buf_set(storage, buf_span(&r->into));
+    buf_set(storage, r->load.into);
     buf_add_span(storage, key);
     return buf_span(storage);
 }
@@ -150,10 +150,10 @@ static int move_member(struct restore *r, struct tar_member *m)
 
     if (r->first_key.msg[0] == '\0' && !m->is_above && !is_root)
         err_set(&r->first_key, 0, "%.*s", (int)m->key.len, m->key.data);
-    if (r->into.len == 0)
+    if (r->load.into.len == 0)
         return 0;
     buf_clear(&r->key);
-    into_add_key(&r->key, buf_span(&r->into), m);
+    into_add_key(&r->key, r->load.into, m);
     m->key = buf_span(&r->key);
     m->is_above |= is_root; /* no part of the directory */
     if (m->key.len > KEY_LEN_MAX)
@@ -262,8 +262,10 @@ static bool is_in_doubt(const struct restore *r)
 static int restore_archive(struct restore *r, const char *path, int fd)
 {
     struct pass pass = {restore_member, .names_damage = true, .names_gaps = true};
-    int rc = strcmp(path, "-") != 0 && file_size(fd) > 0 ? check_file(r, fd) : 0;
+    int rc = load_prepare(&r->load);
 
+    if (rc == 0 && strcmp(path, "-") != 0 && file_size(fd) > 0)
+        rc = check_file(r, fd);
     if (rc == 0)
         rc = loader_new(&r->load, &r->loader);
     if (rc == 0)
@@ -276,19 +278,27 @@ static int restore_archive(struct restore *r, const char *path, int fd)
     return leftovers_finish(&r->leftovers, r->load.selection, !r->is_damaged && !is_in_doubt(r));
 }
 
-static void warn_of_no_match(const struct restore *r)
+static int explain_no_match(const struct restore *r)
 {
-    if (r->first_key.msg[0] == '\0')
+    int len = (int)min_u64(r->typed.prefix.len, 150);
+
+    if (r->typed.prefix.len == 0) {
         output_warn("the archive has no keys; check the command that wrote it");
-    else if (r->load.selection.is_path)
-        output_warn("the archive has no file or directory '%.*s'; its first key is '%s', and "
-                    "'tar -tf' lists all",
-                    (int)r->typed.prefix.len, r->typed.prefix.data, r->first_key.msg);
-    else
-        output_warn("no key in the archive begins with '%.*s'; its first is '%s', and 'tar -tf' "
-                    "lists all. --prefix only selects keys: to import into a directory, pass "
-                    "--into",
-                    (int)r->typed.prefix.len, r->typed.prefix.data, r->first_key.msg);
+        return 0;
+    }
+    if (r->first_key.msg[0] == '\0')
+        return err_set(r->load.err, -ENOENT,
+                       "the archive has no keys; check the command that wrote it");
+    if (r->typed.is_path)
+        return err_set(
+            r->load.err, -ENOENT,
+            "the archive has no file or directory '%.*s'; its first key is '%.150s', and "
+            "'tar -tf' lists all",
+            len, r->typed.prefix.data, r->first_key.msg);
+    return err_set(r->load.err, -ENOENT,
+                   "no key in the archive begins with '%.*s'; its first is '%.150s', and 'tar -tf' "
+                   "lists all. --prefix only selects keys: to import into a directory, pass --into",
+                   len, r->typed.prefix.data, r->first_key.msg);
 }
 
 /* Returns the exit code, or -errno. */
@@ -305,15 +315,19 @@ static int report(const struct restore *r, bool json, const char *verb, const ch
                    remedy);
 }
 
-static int read_options(struct restore *r, const struct ctl *ctl, struct err *err)
+static int read_options(struct restore *r, struct ctl *ctl, struct err *err)
 {
-    int rc = selection_parse(ctl, &r->typed, err);
+    /* With --into, the selection is of the archive's names, which may be any. */
+    int rc = selection_parse(ctl, ctl_option(ctl, "into") != NULL ? PATH_LOOKS : PATH_CHANGES,
+                             &r->typed, err);
 
     if (rc == EXIT_OK)
-        rc = into_parse(ctl, r->typed.prefix, &r->into, err);
+        rc = into_parse(ctl, r->typed.prefix, &r->load.into, err);
     r->load.selection =
         (struct key_selection){below_into(r, r->typed.prefix, &r->selected), r->typed.is_path};
-    r->coverage.into = buf_span(&r->into);
+    r->load.target = r->load.selection.prefix;
+    r->load.is_path = r->typed.is_path;
+    r->coverage.into = r->load.into;
     load_read_options(&r->load, ctl);
     return rc == EXIT_OK ? r->selected.err : rc;
 }
@@ -324,7 +338,7 @@ static void restore_fini(struct restore *r)
     link_table_fini(&r->stand_ins);
     leftovers_fini(&r->leftovers);
     coverage_fini(&r->coverage);
-    buf_fini(&r->into);
+    load_release(&r->load);
     buf_fini(&r->selected);
     buf_fini(&r->key);
     buf_fini(&r->copy_of);
@@ -348,7 +362,7 @@ static int run_restore(struct ctl *ctl, struct err *err)
     if (rc == 0)
         rc = restore_archive(&r, ctl->operands[0], fd);
     if (rc == 0 && r.load.n_matches + r.load.n_damaged + r.load.n_missing + r.load.n_reserved == 0)
-        warn_of_no_match(&r);
+        rc = explain_no_match(&r);
     /* Last, because the saved keys may exceed a quota. */
     if (rc == 0 && r.load.selection.prefix.len == 0 && r.load.mode == LOAD_STORE)
         r.load.applied = settings_restore(ctl->cluster, &r.settings);

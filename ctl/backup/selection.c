@@ -2,29 +2,29 @@
 #include "ctl/backup/selection.h"
 
 #include <errno.h>
-#include <string.h>
 
 #include "common/base/limits.h"
 #include "common/base/minmax.h"
 #include "common/proto/attrs/marker.h"
-#include "ctl/base/output.h"
 
-int selection_parse(const struct ctl *ctl, struct key_selection *out, struct err *err)
+int selection_parse_path(struct ctl *ctl, enum path_use use, struct span *out, struct err *err)
 {
-    const char *path = ctl_option(ctl, "path");
+    int rc = path_resolve_option(ctl, "path", PATH_ENTRY, use, out, err);
 
-    out->is_path = path != NULL;
-    if (path == NULL)
-        return prefix_option_read(ctl, KEY_LEN_MAX, &out->prefix, err);
+    if (rc == EXIT_OK && out->len == 0 && ctl_option(ctl, "path") != NULL)
+        return err_set(err, EXIT_USAGE,
+                       "--path is empty, or the root; omit it to restore everything");
+    return rc;
+}
+
+int selection_parse(struct ctl *ctl, enum path_use use, struct key_selection *out, struct err *err)
+{
+    out->is_path = ctl_option(ctl, "path") != NULL;
+    if (!out->is_path)
+        return prefix_option_read(ctl, KEY_LEN_MAX, use, &out->prefix, err);
     if (ctl_option(ctl, "prefix") != NULL || ctl_option(ctl, "key-prefix") != NULL)
         return err_set(err, EXIT_USAGE, "--path and a prefix cannot be combined");
-    if (path[0] == '\0')
-        return err_set(err, EXIT_USAGE, "--path is empty; omit it to restore everything");
-    if (strlen(path) > KEY_LEN_MAX)
-        return err_set(err, EXIT_USAGE, "--path is longer than %u bytes", KEY_LEN_MAX);
-    output_warn_if_path(path);
-    out->prefix = span_str(path);
-    return EXIT_OK;
+    return selection_parse_path(ctl, use, &out->prefix, err);
 }
 
 int selection_check_saved(struct key_selection s, struct span saved, struct err *err)

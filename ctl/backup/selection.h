@@ -1,4 +1,4 @@
-/* selection.h - the keys that a prefix or --path selects for a restore. No call blocks. */
+/* selection.h - the keys that a prefix or --path selects for a restore. */
 #ifndef KVFS_CTL_BACKUP_SELECTION_H
 #define KVFS_CTL_BACKUP_SELECTION_H
 
@@ -11,14 +11,14 @@ struct key_selection {
 };
 
 /* clang-format off */
-#define SELECTION_OPTIONS \
-    PREFIX_OPTIONS("Restore only"), \
-    {.name = "path", .value = "KEY", \
-     .help = "Restore only this file or directory, named from the mount's root."}
+#define PATH_OPTION \
+    {.name = "path", .value = "PATH", .help = "Restore only this file or directory."}
+#define SELECTION_OPTIONS PREFIX_OPTIONS("Restore only"), PATH_OPTION
 /* clang-format on */
 
-/* Reads the SELECTION_OPTIONS of a command. Returns EXIT_OK or EXIT_USAGE. */
-int selection_parse(const struct ctl *ctl, struct key_selection *out, struct err *err);
+/* These read the SELECTION_OPTIONS of a command, or its PATH_OPTION. They are as path_resolve(). */
+int selection_parse(struct ctl *ctl, enum path_use use, struct key_selection *out, struct err *err);
+int selection_parse_path(struct ctl *ctl, enum path_use use, struct span *out, struct err *err);
 /*
  * For a restore that deletes. Returns -EINVAL if the selection leaves the range to the prefix with
  * which the keys were saved, and that lacks its slash.

@@ -5,6 +5,7 @@
 #include "common/cluster/cluster.h"
 #include "ctl/archive/member.h"
 #include "ctl/base/progress.h"
+#include "ctl/write/extents.h"
 
 #define UPLOAD_PART_LEN (4u << 20)
 
@@ -29,11 +30,5 @@ struct upload {
  * struct extent. The last part stays in memory. Blocks; 0 or -errno.
  */
 int upload_value(const struct upload *u, const struct tar_member *m, struct buf *extents);
-
-/* Appends all of `source` at this offset, and takes its reference. 0 or -ENOMEM. */
-int extents_add(struct buf *extents, uint64_t offset, struct pinned *source);
-/* Returns the value that they make up; it borrows them. */
-struct patch extents_patch(const struct buf *extents, uint64_t size);
-void extent_list_fini(struct buf *extents);
 
 #endif

@@ -68,18 +68,6 @@ const char *ctl_option(const struct ctl *ctl, const char *name)
     return ctl->values[i];
 }
 
-int ctl_option_prefix(const struct ctl *ctl, struct span *out, struct err *err)
-{
-    const char *text = ctl_option(ctl, "prefix");
-
-    *out = span_str(text != NULL ? text : "");
-    if (out->len > KEY_LEN_MAX)
-        return err_set(err, EXIT_USAGE, "--prefix is longer than %u bytes", KEY_LEN_MAX);
-    if (text != NULL)
-        output_warn_if_path(text);
-    return EXIT_OK;
-}
-
 bool ctl_can_confirm(const struct ctl *ctl)
 {
     return !ctl->json && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);

@@ -68,7 +68,9 @@ struct ctl {
     struct workers *workers;
     struct cluster *cluster;
 
-    struct buf silent; /* survey.c: u64 hashes of the addresses that last timed out */
+    struct buf paths;    /* path.c: the struct buf of each of its results */
+    uint64_t cluster_id; /* path.c: 0 until it has had to know */
+    struct buf silent;   /* survey.c: u64 hashes of the addresses that last timed out */
 };
 
 /*
@@ -82,8 +84,6 @@ const char *ctl_option(const struct ctl *ctl, const char *name);
 /* Reads an option from 1 to max into *out, if it was given. Returns EXIT_OK or EXIT_USAGE. */
 int ctl_option_number(const struct ctl *ctl, const char *name, unsigned max, unsigned *out,
                       struct err *err);
-/* Reads --prefix into *out, which is empty without it. Returns EXIT_OK or EXIT_USAGE. */
-int ctl_option_prefix(const struct ctl *ctl, struct span *out, struct err *err);
 bool ctl_can_confirm(const struct ctl *ctl); /* true on a terminal, and without --json */
 /* Asks whether to proceed, if it can and --yes is not given. 0 or -ECANCELED. */
 int ctl_confirm(const struct ctl *ctl, struct err *err);

@@ -147,6 +147,9 @@ void ctl_close(struct ctl *ctl)
     free(ctl->mount_token_file);
     membership_free(ctl->membership);
     buf_fini(&ctl->silent);
+    for (size_t at = 0; at < ctl->paths.len; at += sizeof(struct buf))
+        buf_fini((struct buf *)(void *)(ctl->paths.data + at));
+    buf_fini(&ctl->paths);
     config_free(ctl->cfg);
 }
 

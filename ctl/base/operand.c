@@ -12,7 +12,6 @@
 #include "common/base/text.h"
 #include "common/ring/address.h"
 #include "ctl/base/command.h"
-#include "ctl/base/output.h"
 
 #define DIGITS "0123456789"
 #define DAY_S INT64_C(86400)
@@ -117,21 +116,6 @@ int operand_setting(char *text, struct ring_settings *settings, struct err *err)
                      "expected replication_factor, virtual_nodes, hash or copy_rate, once each");
     }
     return rc == EXIT_OK ? rc : err_wrap(err, rc, "%s", name);
-}
-
-int operand_directory(const char *text, struct buf *out, struct err *err)
-{
-    struct span path = span_str(text);
-
-    if (path.len == 0 || strcmp(text, "/") == 0)
-        return EXIT_OK;
-    output_warn_if_path(text);
-    buf_add_span(out, path);
-    if (text[path.len - 1] != '/')
-        buf_u8(out, '/');
-    if (out->len > KEY_LEN_MAX)
-        return err_set(err, EXIT_USAGE, "a prefix has at most %u bytes", KEY_LEN_MAX);
-    return out->err;
 }
 
 int operand_age(const char *option, const char *text, int64_t *seconds, struct err *err)

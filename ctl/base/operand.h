@@ -1,5 +1,5 @@
 /*
- * operand.h - parses the operands that describe nodes, rings and directories. Each function may cut
+ * operand.h - parses the operands that describe nodes, rings and ages. Each function may cut
  * up `text`, from which its result borrows, and returns EXIT_OK or EXIT_USAGE.
  */
 #ifndef KVFS_CTL_BASE_OPERAND_H
@@ -19,9 +19,6 @@ struct ring_settings {
 };
 /* Adds NAME=VALUE to *settings, which starts as {0}. */
 int operand_setting(char *text, struct ring_settings *settings, struct err *err);
-
-/* Appends the prefix of a directory, which ends in '/'; none for "/". May also return -ENOMEM. */
-int operand_directory(const char *text, struct buf *out, struct err *err);
 
 /* A number with the unit s, m, h, d, w or y. `option` names it in the error. */
 int operand_age(const char *option, const char *text, int64_t *seconds, struct err *err);

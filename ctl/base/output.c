@@ -112,22 +112,6 @@ void output_warn(const char *fmt, ...)
     va_end(ap);
 }
 
-void output_warn_if_path(const char *prefix)
-{
-    const char *rest = prefix + (strncmp(prefix, "./", 2) == 0);
-    int n_leading;
-
-    rest += strspn(rest, "/");
-    n_leading = (int)(rest - prefix);
-    if (n_leading > 0 && *rest == '\0')
-        output_warn("the prefix '%s' does not mean all keys, only those that begin with it",
-                    prefix);
-    else if (n_leading > 0)
-        output_warn(
-            "the prefix '%s' matches only keys that begin with '%.*s'; did you mean '%s%s'?",
-            prefix, n_leading, prefix, rest, rest[strlen(rest) - 1] == '/' ? "" : "/");
-}
-
 int output_json(FILE *to, struct json *j)
 {
     int rc;

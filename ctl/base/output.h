@@ -38,7 +38,5 @@ int output_blame_key(struct err *err, int rc, struct span key);
 bool output_is_interactive(void);
 /* Replaces that line. */
 void output_redraw(const char *line);
-/* Warns if a prefix was typed like a path, since it then matches no file of a mount. */
-void output_warn_if_path(const char *prefix);
 
 #endif

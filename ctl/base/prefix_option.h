@@ -5,7 +5,7 @@
 #ifndef KVFS_CTL_BASE_PREFIX_OPTION_H
 #define KVFS_CTL_BASE_PREFIX_OPTION_H
 
-#include "ctl/base/command.h"
+#include "ctl/base/path.h"
 
 /* clang-format off */
 #define PREFIX_OPTIONS(action) \
@@ -15,7 +15,8 @@
      .help = action " keys that begin with TEXT, such as `user:`."}
 /* clang-format on */
 
-/* Reads either into *out, which is empty without both. Returns EXIT_OK or EXIT_USAGE. */
-int prefix_option_read(const struct ctl *ctl, size_t len_max, struct span *out, struct err *err);
+/* Reads either into *out, which is empty without both. Returns as path_resolve(). */
+int prefix_option_read(struct ctl *ctl, size_t len_max, enum path_use use, struct span *out,
+                       struct err *err);
 
 #endif

@@ -53,6 +53,13 @@ void progress_print(const struct progress *p, FILE *to, const char *verb)
             p->n_keys == 1 ? "" : "s", quantity_size(p->n_bytes).text, elapsed_s(p));
 }
 
+void progress_print_of(const struct progress *p, const char *verb, struct span key)
+{
+    output_line("%s %.*s%s%" PRIu64 " key%s, %s, in %.1f s.", verb, (int)key.len,
+                key.len > 0 ? (const char *)key.data : "", key.len > 0 ? ": " : "", p->n_keys,
+                p->n_keys == 1 ? "" : "s", quantity_size(p->n_bytes).text, elapsed_s(p));
+}
+
 void progress_json(const struct progress *p, struct json *j)
 {
     field_number(j, "keys", p->n_keys);

@@ -22,6 +22,8 @@ void progress_update(struct progress *p);
 void progress_end(struct progress *p);
 /* Prints "VERB 3 keys, 1.5 MiB, in 0.2 s." */
 void progress_print(const struct progress *p, FILE *to, const char *verb);
+/* The same to stdout, with "KEY:" after the verb unless that is empty. */
+void progress_print_of(const struct progress *p, const char *verb, struct span key);
 /* Adds keys, bytes and seconds to an open object. */
 void progress_json(const struct progress *p, struct json *j);
 

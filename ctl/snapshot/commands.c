@@ -9,6 +9,7 @@
 #include "common/proto/snapshot/tiers.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
+#include "ctl/base/path.h"
 #include "ctl/base/progress.h"
 #include "ctl/snapshot/list.h"
 
@@ -63,9 +64,11 @@ static int run_create(struct ctl *ctl, struct err *err)
     enum tier tier = tier_of_name(args.snap.name);
     int rc;
 
-    if (snap_check_name(args.snap.name, err) < 0 ||
-        ctl_option_prefix(ctl, &args.snap.prefix, err) != EXIT_OK)
+    if (snap_check_name(args.snap.name, err) < 0)
         return EXIT_USAGE;
+    rc = path_resolve_option(ctl, "prefix", PATH_PREFIX, PATH_LOOKS, &args.snap.prefix, err);
+    if (rc != EXIT_OK)
+        return rc;
     if (tier != TIER_MANUAL)
         return err_set(err, EXIT_USAGE,
                        "names that begin with '%s-' are reserved for scheduled snapshots",

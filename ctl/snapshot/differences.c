@@ -8,8 +8,9 @@
 #include "common/client/capture/copy.h"
 #include "common/client/keys/expire.h"
 #include "common/proto/key_class.h"
+#include "common/proto/keypath.h"
 #include "ctl/archive/member.h"
-#include "ctl/backup/markers.h"
+#include "ctl/write/markers.h"
 #include "ctl/base/output.h"
 
 struct side {
@@ -167,8 +168,8 @@ static int same_bytes(struct cluster *cluster, const struct name_pair *p, bool *
 static bool same_attributes(const struct record *a, const struct record *b)
 {
     return a->size == b->size && a->mode == b->mode && a->uid == b->uid && a->gid == b->gid &&
-           a->mtime_ns == b->mtime_ns && a->expires_ns == b->expires_ns &&
-           span_eq(a->attrs, b->attrs) && member_device(a) == member_device(b);
+           a->mtime_ns == b->mtime_ns && span_eq(a->attrs, b->attrs) &&
+           member_device(a) == member_device(b);
 }
 
 /* Returns the name under which the row's file was matched; empty if it was not yet. */
@@ -204,7 +205,7 @@ static int match(struct comparison *c, const struct name_pair *p, bool *out)
 static int compare(struct comparison *c, struct name_pair *p, struct err *err)
 {
     const struct record *live = &p->live->rec.rec, *saved = &p->saved->rec.rec;
-    bool same = same_attributes(live, saved);
+    bool same = same_attributes(live, saved) && live->expires_ns == differences_expiry(c, saved);
     int rc = 0;
 
     p->same_file = record_renumbered(live, c->number) == saved->rdev;
@@ -262,6 +263,7 @@ static int visit_next(struct comparison *c, struct side *live, struct side *save
                               : span_cmp(shared_name(live, p.live), shared_name(saved, p.saved));
     live->at += order <= 0;
     saved->at += order >= 0;
+    c->n_saved += order >= 0;
     if (order < 0 && (c->keeps_live || is_soft_deleted(p.live)))
         return 0; /* it stays, or its key is deleted already */
     if (order > 0 && !cut_row_is_denied(p.saved))
@@ -281,7 +283,8 @@ static int visit_next(struct comparison *c, struct side *live, struct side *save
 
 int differences_visit(struct comparison *c, struct err *err)
 {
-    struct side live = {c->cut, 0, buf_span(&c->target), c->into.len, .page.more = c->cut != NULL};
+    struct side live = {c->cut, 0, buf_span(&c->target), c->into.len,
+                        .page.more = !c->is_target_empty};
     struct side saved = saved_side(c, c->prefix);
     const struct cut_row *first = NULL;
     int rc = peek(c, &saved, &first, err);
@@ -296,7 +299,8 @@ int differences_visit(struct comparison *c, struct err *err)
 }
 
 /* A marker without file attributes has no rights to keep. */
-static int add_above(struct comparison *c, struct span dir, struct err *err)
+static int add_saved_dir(struct comparison *c, struct span dir, struct cut_page *out,
+                         struct err *err)
 {
     struct cut_page page = {0};
     struct buf key = {0};
@@ -309,15 +313,25 @@ static int add_above(struct comparison *c, struct span dir, struct err *err)
                                 &(struct cut_range){buf_span(&key), .limit = 1}, &page, err);
     if (rc == 0 && page.n > 0 && span_eq(buf_span(&page.rows[0].key), buf_span(&key)) &&
         page.rows[0].rec.rec.mode != 0 && (rc = counts(c, &page.rows[0], err)) == 1)
-        rc = cut_page_add(&c->above, buf_span(&key), &page.rows[0].rec.rec) != NULL ? 0 : -ENOMEM;
+        rc = cut_page_add(out, buf_span(&key), &page.rows[0].rec.rec) != NULL ? 0 : -ENOMEM;
     cut_page_fini(&page);
     buf_fini(&key);
     return rc;
 }
 
+static int find_root(struct comparison *c, struct err *err)
+{
+    struct err why = {0};
+    int rc = add_saved_dir(c, span_str(ROOT_KEY), &c->root, &why);
+
+    if (c->root.n > 0 && !member_is_root(span_str(ROOT_KEY), &c->root.rows[0].rec.rec))
+        cut_page_fini(&c->root);
+    return rc < 0 && rc != -EACCES ? err_set(err, rc, "%s", why.msg) : 0;
+}
+
 int differences_find_above(struct comparison *c, struct err *err)
 {
-    int rc = 0;
+    int rc = c->into.len > 0 ? find_root(c, err) : 0;
 
     for (size_t len = 1; rc == 0 && len < c->prefix.len; len++) {
         struct span dir = span_of(c->prefix.data, len);
@@ -326,13 +340,23 @@ int differences_find_above(struct comparison *c, struct err *err)
         if (key_is_marker(dir) && (rc = set_live_name(c, dir, &c->name, err)) == 0)
             rc = marker_is_missing(c->cluster, buf_span(&c->name), &missing, err);
         if (missing)
-            rc = add_above(c, dir, err);
+            rc = add_saved_dir(c, dir, &c->above, err);
     }
     return rc;
 }
 
+void differences_close(struct comparison *c)
+{
+    if (c->saved_cut != c->cut)
+        cluster_cut_close(c->cluster, c->saved_cut);
+    cluster_cut_close(c->cluster, c->cut);
+    c->cut = c->saved_cut = NULL;
+}
+
 void comparison_fini(struct comparison *c)
 {
+    differences_close(c);
+    cut_page_fini(&c->root);
     link_table_fini(&c->saved_files);
     link_table_fini(&c->live_files);
     cut_page_fini(&c->above);

@@ -10,29 +10,12 @@
 #include "common/cluster/cluster_cut.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/backup/selection.h"
-
-enum difference {
-    DIFF_NONE,
-    DIFF_MISSING,
-    DIFF_CHANGED,
-    DIFF_EXTRA,
-    DIFF_DENIED,  /* on either side, the name's file is beyond the token's prefix */
-    DIFF_KEPT,    /* with `keeps_live`, in place of DIFF_CHANGED */
-    DIFF_BLOCKED, /* see vacancy.h */
-    N_DIFFERENCES,
-};
-
-/* All is borrowed during the visit. */
-struct name_pair {
-    enum difference difference;
-    struct span name;                   /* the live one */
-    const struct cut_row *live, *saved; /* NULL: that side lacks the name */
-    bool same_file;                     /* by its inode number, whatever has changed */
-};
+#include "ctl/write/plan.h"
 
 struct comparison {
     struct cluster *cluster;
-    struct cut *cut;        /* of the target; NULL: that is empty */
+    struct cut *cut; /* of the target, unless ... */
+    bool is_target_empty;
     struct cut *saved_cut;  /* may be the same */
     uint64_t number;        /* of the snapshot; 0: the saved files are the live ones of that cut */
     struct span prefix;     /* of the saved names */
@@ -44,23 +27,32 @@ struct comparison {
     int (*visit)(void *ctx, const struct name_pair *p); /* in order of name; an error ends it */
     void *ctx;
     /*
-     * The first pass matches linked files of both sides, by the first name under which they are
+     * The visit matches linked files of both sides, by the first name under which they are
      * equal. These have that name by the group of each side's file. They start as {0}.
      */
     struct link_table saved_files, live_files;
     struct cut_page above; /* the snapshot's markers of the missing directories */
+    struct cut_page root;  /* the snapshot's root, if that had rights of its own */
+    uint64_t n_saved;      /* selected names that the saved side has */
     struct buf name;       /* of the pair being visited */
 };
 
 /* Sets c->target. Call it first. 0, -ENAMETOOLONG or -ENOMEM. */
 int differences_aim(struct comparison *c, struct err *err);
-/* Every pass visits the same pairs. 0, the error of a visit, or -errno with a text in err. */
+/* Call it once. 0, the error of a visit, or -errno with a text in err. */
 int differences_visit(struct comparison *c, struct err *err);
-/* Fills in c->above. Call it once, before the first pass. */
+/* Fills in c->above, and with `into` c->root. Call it once, before the visit. */
 int differences_find_above(struct comparison *c, struct err *err);
 /* Sets *out to whether the saved files include a directory with the name of this saved file. */
 int differences_is_shadowed(const struct comparison *c, const struct cut_row *saved, bool *out,
                             struct err *err);
-void comparison_fini(struct comparison *c);
+/* Returns when the live key of this record is to expire. A copy does not, as with cp. */
+static inline int64_t differences_expiry(const struct comparison *c, const struct record *saved)
+{
+    return c->number != 0 ? saved->expires_ns : 0;
+}
+/* Closes the cuts, and sets them to NULL. */
+void differences_close(struct comparison *c);
+void comparison_fini(struct comparison *c); /* calls that too */
 
 #endif

@@ -1,246 +1,268 @@
-/*
- * restore.c - kvctl snapshot restore. It compares twice within one cut: to show the plan, and to
- * carry it out. So it touches no other names than those that it has counted.
- */
+/* restore.c - kvctl snapshot restore. It compares within one cut, and carries out that plan. */
 #include <inttypes.h>
 #include <string.h>
 
+#include "common/base/log.h"
 #include "common/proto/key_class.h"
 #include "ctl/activity/deleted_by.h"
 #include "ctl/backup/into.h"
 #include "ctl/backup/placement.h"
 #include "ctl/backup/saved_range.h"
 #include "ctl/base/connection.h"
-#include "ctl/base/holders.h"
 #include "ctl/base/output.h"
-#include "ctl/snapshot/forecast.h"
+#include "ctl/base/stop.h"
 #include "ctl/snapshot/rollback.h"
+#include "ctl/snapshot/summary.h"
 #include "ctl/snapshot/vacancy.h"
-
-#define N_EXAMPLES 5u
-
-static const struct {
-    const char *verb, *field;
-} actions[N_DIFFERENCES] = {
-    [DIFF_NONE] = {"leave unchanged", "unchanged"},
-    [DIFF_MISSING] = {"bring back", "created"},
-    [DIFF_CHANGED] = {"replace", "replaced"},
-    [DIFF_EXTRA] = {"delete", "deleted"},
-    [DIFF_DENIED] = {"skip", "skipped"},
-    [DIFF_KEPT] = {"keep the present version of", "kept"},
-    [DIFF_BLOCKED] = {"find no place for", "refused"},
-};
+#include "ctl/write/at_rest.h"
 
 struct restoration {
+    const char *name; /* of the snapshot */
     struct comparison compare;
     struct vacancy vacancy;
     struct deleted_by deleted_by;
-    struct forecast forecast;
-    struct rollback *rollback;
-    enum { PASS_COUNT, PASS_APPLY } pass;
+    struct tree_writer *writer;
+    struct rollback rollback;
+    struct summary summary;
     struct progress progress;
-    uint64_t counts[N_DIFFERENCES];
-    uint64_t n_examples_max;
-    struct buf examples[N_DIFFERENCES]; /* the first names, as u16 bytes */
+    struct err *err;
 };
 
-static int count(struct restoration *r, const struct name_pair *p)
-{
-    if (r->counts[p->difference]++ < r->n_examples_max && p->difference != DIFF_NONE)
-        buf_bytes16(&r->examples[p->difference], p->name);
-    if (r->examples[p->difference].err < 0)
-        return -ENOMEM;
-    r->progress.n_keys++;
-    progress_update(&r->progress);
-    return forecast_add(&r->forecast, p);
-}
+/* --- the plan --- */
 
-static int apply(struct restoration *r, const struct name_pair *p)
-{
-    r->counts[p->difference]++;
-    r->progress.n_keys += p->difference != DIFF_NONE && p->difference < DIFF_DENIED;
-    r->progress.done = r->progress.n_keys;
-    progress_update(&r->progress);
-    return rollback_apply(r->rollback, p);
-}
-
-static int visit(void *ctx, const struct name_pair *found)
+static int count(void *ctx, const struct name_pair *found)
 {
     struct restoration *r = ctx;
     struct name_pair p = *found;
-    int rc;
+    bool is_wanted =
+        p.saved == NULL || deleted_by_has(&r->deleted_by, key_placed_as(buf_span(&p.saved->key)));
+    int rc = 0;
 
-    if (p.saved != NULL && !deleted_by_has(&r->deleted_by, key_placed_as(buf_span(&p.saved->key))))
+    /* What stays may decide the place of what is wanted. */
+    if (!is_wanted && p.difference == DIFF_MISSING)
         return 0;
-    rc = r->compare.keeps_live ? vacancy_check(&r->vacancy, &p) : 0;
-    if (rc < 0)
-        return rc;
-    return r->pass == PASS_COUNT ? count(r, &p) : apply(r, &p);
+    if (r->compare.keeps_live)
+        rc = vacancy_check(&r->vacancy, &p);
+    if (rc == 0 && is_wanted)
+        rc = summary_add(&r->summary, &p);
+    r->progress.n_keys++;
+    progress_update(&r->progress);
+    return rc < 0 ? rc : tree_writer_plan(r->writer, &p);
 }
 
-static int run_pass(struct restoration *r, struct err *err)
+static int refuse_no_match(const struct restoration *r)
 {
-    int rc;
+    struct span typed = r->compare.selection.prefix;
 
-    memset(r->counts, 0, sizeof(r->counts));
-    vacancy_init(&r->vacancy, &r->compare, err);
-    rc = differences_visit(&r->compare, err);
-    vacancy_fini(&r->vacancy);
-    return rc;
+    return err_set(r->err, -ENOENT,
+                   "the snapshot %s has nothing at %s; check the path, or choose another from "
+                   "'kvctl snapshot list'",
+                   r->name, log_quote(typed.data, typed.len));
 }
 
-static uint64_t n_changes(const struct restoration *r)
+static int make_plan(struct restoration *r, const struct saved_range *saved)
 {
-    return r->counts[DIFF_MISSING] + r->counts[DIFF_CHANGED] + r->counts[DIFF_EXTRA];
+    struct comparison *c = &r->compare;
+    int rc = differences_aim(c, r->err);
+
+    if (rc == 0)
+        rc = tree_writer_new(c->cluster, buf_span(&c->target), r->err, &r->writer);
+    if (rc == 0)
+        rc = at_rest_open_cut(c->cluster, buf_span(&c->target), &c->cut, r->err);
+    c->saved_cut = c->cut;
+    if (rc == 0) /* Then the cut has all its keys, whatever happens to it. */
+        rc = saved_range_confirm(saved, c->cluster, r->err);
+    vacancy_init(&r->vacancy, c, r->err);
+    progress_start(&r->progress);
+    if (rc == 0)
+        rc = differences_find_above(c, r->err);
+    if (rc == 0)
+        rc = differences_visit(c, r->err);
+    progress_end(&r->progress);
+    differences_close(c);
+    /* A rollback to nothing still has a meaning, if there is something to delete. */
+    if (rc == 0 && c->n_saved + summary_changes(&r->summary) == 0 && c->selection.prefix.len > 0)
+        rc = refuse_no_match(r);
+    if (rc == 0 && r->summary.counts[DIFF_MISSING] + r->summary.counts[DIFF_BLOCKED] > 0)
+        rc = placement_check_range(c->cluster, buf_span(&c->target), "restore", r->err);
+    return rc < 0 ? err_wrap(r->err, rc, "nothing was changed") : 0;
 }
 
-static void print_plan(const struct restoration *r, const char *name)
+static void print_plan(const struct restoration *r)
 {
+    const uint64_t *counts = r->summary.counts;
+    struct span target = path_shown(buf_span(&r->compare.target));
     bool keeps_live = r->compare.keeps_live;
 
-    if (n_changes(r) + r->counts[DIFF_DENIED] + r->counts[DIFF_BLOCKED] == 0) {
-        output_line("Nothing %s from the snapshot %s.", keeps_live ? "is missing" : "differs",
-                    name);
+    if (summary_changes(&r->summary) + counts[DIFF_DENIED] + counts[DIFF_BLOCKED] +
+            counts[DIFF_OLD_LOG] ==
+        0) {
+        output_line("Nothing %s from the snapshot %s in %.*s",
+                    keeps_live ? "is missing" : "differs", r->name, (int)target.len, target.data);
         return;
     }
-    output_line("To %s the snapshot %s, this will:", keeps_live ? "restore from" : "return to",
-                name);
-    for (enum difference d = DIFF_MISSING; d < N_DIFFERENCES; d++) {
-        struct cursor c = cursor_of(buf_span(&r->examples[d]));
-
-        if (r->counts[d] == 0 && (d >= DIFF_DENIED || (keeps_live && d != DIFF_MISSING)))
-            continue;
-        output_line("  %s %" PRIu64 " key%s", actions[d].verb, r->counts[d],
-                    r->counts[d] == 1 ? "" : "s");
-        while (cursor_left(&c) > 0) {
-            struct span key = cursor_bytes16(&c);
-
-            output_line("    %.*s", (int)key.len, key.data);
-        }
-        if (r->counts[d] > r->n_examples_max)
-            output_line("    ...");
-    }
-    fflush(stdout);
+    output_line("To %s %.*s %s the snapshot %s, this will:", keeps_live ? "restore" : "return",
+                (int)target.len, target.data, keeps_live ? "from" : "to", r->name);
+    for (enum difference d = DIFF_MISSING; d < N_DIFFERENCES; d++)
+        if (counts[d] > 0 || d == DIFF_MISSING || (!keeps_live && difference_is_change(d)))
+            summary_print(&r->summary, d);
+    mixtures_print(&r->vacancy.load.mixtures, output_line);
+    (void)fflush(stdout);
 }
 
-static void warn_of_holders(struct cluster *cluster, struct span prefix)
-{
-    struct err holder = {0};
+/* --- carrying it out --- */
 
-    if (holders_check(cluster, prefix, &holder) == -EBUSY)
-        output_warn("warning: %s", holder.msg);
+static void recount(struct restoration *r, enum difference planned, enum difference actual,
+                    uint64_t n)
+{
+    r->summary.counts[planned] -= n;
+    r->summary.counts[actual] += n;
+}
+
+/* A name's place may have been taken while the plan awaited its confirmation. */
+static int apply(void *ctx, const struct step *planned)
+{
+    struct restoration *r = ctx;
+    struct step s = *planned;
+    int rc = r->compare.keeps_live ? vacancy_check(&r->vacancy, &s.pair) : 0;
+
+    recount(r, planned->pair.difference, s.pair.difference, 1);
+    r->progress.done = r->progress.n_keys += difference_is_change(s.pair.difference);
+    progress_update(&r->progress);
+    return rc < 0 ? rc : rollback_apply(&r->rollback, &s);
+}
+
+static int carry_out(struct restoration *r)
+{
+    struct comparison *c = &r->compare;
+    int rc = rollback_init(&r->rollback, c, r->writer, &r->progress);
+
+    vacancy_fini(&r->vacancy);
+    vacancy_init(&r->vacancy, c, r->err);
+    stop_on_signals();
+    progress_start(&r->progress);
+    r->progress.total = summary_changes(&r->summary);
+    if (rc == 0 && c->into.len > 0)
+        rc = tree_writer_make_root(r->writer, c->root.n > 0 ? &c->root.rows[0].rec.rec : NULL,
+                                   c->into);
+    if (rc == 0)
+        rc = tree_writer_replay(r->writer, apply, r);
+    rc = tree_writer_finish(r->writer, rc);
+    progress_end(&r->progress);
+    recount(r, DIFF_MISSING, DIFF_KEPT, r->rollback.n_overtaken[DIFF_MISSING]);
+    recount(r, DIFF_EXTRA, DIFF_KEPT, r->rollback.n_overtaken[DIFF_EXTRA]);
+    if (rc < 0)
+        return err_wrap(r->err, rc, "%s",
+                        r->progress.n_keys > 0 ? "only some keys were restored; run it again"
+                                               : "nothing was restored");
+    r->progress.n_keys = summary_changes(&r->summary);
+    return 0;
 }
 
 static int report(const struct ctl *ctl, const struct restoration *r, bool applied)
 {
     struct json j = {.out = &(struct buf){0}};
+    struct span target = buf_span(&r->compare.target);
 
     if (!ctl->json) {
-        if (applied && n_changes(r) > 0)
-            progress_print(&r->progress, stdout, "Restored");
+        if (applied && summary_changes(&r->summary) > 0)
+            progress_print_of(&r->progress, "Restored", target);
         return 0;
     }
     json_begin(&j, '{');
+    if (target.len > 0)
+        json_field_key(&j, "path", target);
     for (enum difference d = DIFF_NONE; d < N_DIFFERENCES; d++)
-        if (d < DIFF_DENIED || r->counts[d] > 0)
-            field_number(&j, actions[d].field, r->counts[d]);
+        if (d < DIFF_DENIED || r->summary.counts[d] > 0)
+            summary_json(&r->summary, d, &j);
+    if (r->vacancy.load.mixtures.n > 0)
+        field_number(&j, "mixed_directories", r->vacancy.load.mixtures.n);
     field_flag(&j, "applied", applied);
     json_end(&j, '}');
     return output_json(stdout, &j);
 }
 
-static int carry_out(struct restoration *r, struct err *err)
+static int exit_code(const struct ctl *ctl, const struct restoration *r)
 {
-    uint64_t n_overtaken;
-    int rc;
+    const uint64_t *counts = r->summary.counts;
 
-    progress_start(&r->progress);
-    r->progress.total = n_changes(r);
-    r->pass = PASS_APPLY;
-    rc = rollback_finish(r->rollback, n_changes(r) > 0 ? run_pass(r, err) : 0);
-    progress_end(&r->progress);
-    n_overtaken = rollback_n_overtaken(r->rollback);
-    r->counts[DIFF_MISSING] -= n_overtaken;
-    r->counts[DIFF_KEPT] += n_overtaken;
-    r->progress.n_keys -= n_overtaken;
-    return rc < 0 ? err_wrap(err, rc, "only some keys were restored; run it again") : 0;
-}
-
-static int exit_code(const struct ctl *ctl, const struct restoration *r, struct err *err)
-{
-    if (r->counts[DIFF_BLOCKED] > 0)
-        return err_set(err, EXIT_FAILED,
+    if (counts[DIFF_BLOCKED] > 0)
+        return err_set(r->err, EXIT_FAILED,
                        "keys refused because a file or directory has taken their place: %" PRIu64
                        "; move that away, or restore --into another directory",
-                       r->counts[DIFF_BLOCKED]);
-    if (r->counts[DIFF_DENIED] > 0)
-        return err_set(err, EXIT_ATTENTION,
+                       counts[DIFF_BLOCKED]);
+    if (counts[DIFF_OLD_LOG] > 0)
+        return err_set(r->err, EXIT_FAILED,
+                       "logs refused because their database has changed since: %" PRIu64
+                       "; it does not need them. To get its old state, restore --into another "
+                       "directory",
+                       counts[DIFF_OLD_LOG]);
+    if (counts[DIFF_DENIED] > 0)
+        return err_set(r->err, EXIT_ATTENTION,
                        "keys skipped that are linked to a file beyond the token's prefix: %" PRIu64,
-                       r->counts[DIFF_DENIED]);
-    if (r->counts[DIFF_KEPT] > 0 && ctl_option(ctl, "into") != NULL &&
+                       counts[DIFF_DENIED]);
+    if (counts[DIFF_KEPT] > 0 && !r->compare.keeps_live)
+        return err_set(r->err, EXIT_ATTENTION,
+                       "keys that stay because they were written after the plan: %" PRIu64
+                       "; stop their program, and run it again",
+                       counts[DIFF_KEPT]);
+    if (counts[DIFF_KEPT] > 0 && ctl_option(ctl, "into") != NULL &&
         ctl_option(ctl, "missing") == NULL)
-        return err_set(err, EXIT_ATTENTION,
+        return err_set(r->err, EXIT_ATTENTION,
                        "existing keys skipped that differ from the snapshot: %" PRIu64
                        "; restore --into a new directory",
-                       r->counts[DIFF_KEPT]);
+                       counts[DIFF_KEPT]);
     return EXIT_OK;
 }
 
-static int plan_and_restore(struct ctl *ctl, struct restoration *r, struct err *err)
+static int plan_and_restore(struct ctl *ctl, struct restoration *r, const struct saved_range *saved)
 {
     bool dry_run = ctl_option(ctl, "dry-run") != NULL;
-    int rc;
+    int rc = make_plan(r, saved);
 
-    progress_start(&r->progress);
-    rc = differences_find_above(&r->compare, err);
-    if (rc == 0)
-        rc = run_pass(r, err);
-    progress_end(&r->progress);
-    if (rc == 0 && r->counts[DIFF_MISSING] + r->counts[DIFF_BLOCKED] > 0)
-        rc = placement_check_range(ctl->cluster, buf_span(&r->compare.target), "restore", err);
     if (rc < 0)
-        return err_wrap(err, rc, "nothing was changed");
+        return rc;
     if (!ctl->json)
-        print_plan(r, ctl->operands[0]);
-    if (n_changes(r) > 0)
-        warn_of_holders(ctl->cluster, buf_span(&r->compare.target));
-    if (forecast_check(&r->forecast, err) < 0) {
+        print_plan(r);
+    if (tree_writer_check_room(r->writer) < 0) {
         if (!dry_run)
-            return err_wrap(err, -EDQUOT, "nothing was changed");
-        output_warn("the restore would fail: %s", err->msg);
-        *err = (struct err){0};
+            return err_wrap(r->err, -EDQUOT, "nothing was changed");
+        output_warn("the restore would fail: %s", r->err->msg);
+        *r->err = (struct err){0};
     }
-    if (!dry_run && n_changes(r) > 0)
-        rc = ctl_confirm(ctl, err);
-    if (rc == 0 && !dry_run)
-        rc = carry_out(r, err);
+    if (!dry_run && summary_changes(&r->summary) > 0 && (rc = ctl_confirm(ctl, r->err)) == 0)
+        rc = carry_out(r);
     if (rc == 0)
         rc = report(ctl, r, !dry_run);
-    return rc == 0 ? exit_code(ctl, r, err) : rc;
+    return rc == 0 ? exit_code(ctl, r) : rc;
+}
+
+static int read_options(struct ctl *ctl, struct restoration *r)
+{
+    struct comparison *c = &r->compare;
+    int rc;
+
+    if (snap_check_name(span_str(r->name), r->err) < 0 ||
+        deleted_by_parse(ctl, &r->deleted_by, r->err) != EXIT_OK)
+        return EXIT_USAGE;
+    rc = selection_parse(ctl, PATH_CHANGES, &c->selection, r->err);
+    if (rc == EXIT_OK)
+        rc = into_parse(ctl, c->selection.prefix, &c->into, r->err);
+    c->keeps_live = c->into.len > 0 || r->deleted_by.is_given || ctl_option(ctl, "missing") != NULL;
+    r->summary.lists_all = ctl_option(ctl, "list") != NULL;
+    return rc;
 }
 
 static int run(struct ctl *ctl, struct err *err)
 {
-    struct restoration r = {.compare = {.visit = visit, .ctx = &r},
-                            .n_examples_max =
-                                ctl_option(ctl, "list") != NULL ? UINT64_MAX : N_EXAMPLES};
+    struct restoration r = {ctl->operands[0], {.visit = count, .ctx = &r}, .err = err};
     struct saved_range saved = {0};
-    struct buf into = {0};
-    int rc;
+    int rc = read_options(ctl, &r);
 
-    if (snap_check_name(span_str(ctl->operands[0]), err) < 0 ||
-        selection_parse(ctl, &r.compare.selection, err) != EXIT_OK ||
-        deleted_by_parse(ctl, &r.deleted_by, err) != EXIT_OK)
-        return EXIT_USAGE;
-    rc = into_parse(ctl, r.compare.selection.prefix, &into, err);
-    r.compare.into = buf_span(&into);
-    r.compare.keeps_live =
-        into.len > 0 || r.deleted_by.is_given || ctl_option(ctl, "missing") != NULL;
     if (rc == 0)
         rc = ctl_connect(ctl, err);
     if (rc == 0)
-        rc = saved_range_find(&saved, ctl->cluster, ctl->operands[0], r.compare.selection.prefix,
-                              err);
+        rc = saved_range_find(&saved, ctl->cluster, r.name, r.compare.selection.prefix, err);
     if (rc == 0)
         rc = deleted_by_fetch(ctl, &r.deleted_by, r.compare.selection, err);
     if (rc == 0 && !r.compare.keeps_live &&
@@ -250,28 +272,14 @@ static int run(struct ctl *ctl, struct err *err)
     r.compare.number = saved.number;
     r.compare.prefix = saved.prefix;
     if (rc == 0)
-        rc = differences_aim(&r.compare, err);
-    if (rc == 0)
-        rc = cluster_cut_open(ctl->cluster, buf_span(&r.compare.target), &r.compare.cut, err);
-    r.compare.saved_cut = r.compare.cut;
-    if (rc == 0) /* Then the cut has all its keys, whatever happens to it. */
-        rc = saved_range_confirm(&saved, ctl->cluster, err);
-    if (rc == 0) {
-        forecast_init(&r.forecast, ctl->cluster, buf_span(&r.compare.target));
-        rc = rollback_new(&r.compare, forecast_has_quotas(&r.forecast), &r.progress, err,
-                          &r.rollback);
-    }
-    if (rc == 0)
-        rc = deleted_by_result(&r.deleted_by, plan_and_restore(ctl, &r, err));
+        rc = deleted_by_result(&r.deleted_by, plan_and_restore(ctl, &r, &saved));
     deleted_by_fini(&r.deleted_by);
-    rollback_free(r.rollback);
-    cluster_cut_close(ctl->cluster, r.compare.cut);
-    forecast_fini(&r.forecast);
+    rollback_fini(&r.rollback);
+    vacancy_fini(&r.vacancy);
+    tree_writer_free(r.writer);
     comparison_fini(&r.compare);
     saved_range_fini(&saved);
-    buf_fini(&into);
-    for (enum difference d = DIFF_NONE; d < N_DIFFERENCES; d++)
-        buf_fini(&r.examples[d]);
+    summary_fini(&r.summary);
     return rc;
 }
 

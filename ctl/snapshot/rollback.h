@@ -1,28 +1,32 @@
 /*
- * rollback.h - makes live names what they are in a snapshot, many at a time. Large values share
- * their blocks with it. Calls block, and return 0 or -errno with a text in err.
+ * rollback.h - makes live names what they are in a snapshot or cut. Large values share their blocks
+ * with it. Calls block, and return 0 or -errno with a text in the writer's error.
  */
 #ifndef KVFS_CTL_SNAPSHOT_ROLLBACK_H
 #define KVFS_CTL_SNAPSHOT_ROLLBACK_H
 
+#include "common/base/id_map.h"
 #include "ctl/base/progress.h"
 #include "ctl/snapshot/differences.h"
+#include "ctl/write/tree_writer.h"
 
-struct rollback;
+/* It must stay in place until tree_writer_finish(). */
+struct rollback {
+    /* By their kind, the names that stay as they are because others have written them first. */
+    uint64_t n_overtaken[N_DIFFERENCES];
+    /* The rest is private. */
+    struct comparison *compare;
+    struct tree_writer *writer;
+    struct progress *progress;
+    uint64_t seed;
+    struct id_map overtaken; /* the groups whose anchor somebody else has created */
+};
 
-/*
- * Borrows its arguments. It counts the keys and bytes that it has changed in *progress. exempt: the
- * caller checks the quotas, so the replicas do not.
- */
-int rollback_new(struct comparison *compare, bool exempt, struct progress *progress,
-                 struct err *err, struct rollback **out);
-void rollback_free(struct rollback *r); /* accepts NULL */
-
-/* Begins to undo the pair's difference. The comparison must have made a whole pass before. */
-int rollback_apply(struct rollback *r, const struct name_pair *p);
-/* Waits for all that was begun, and completes it unless rc is an error, which it then returns. */
-int rollback_finish(struct rollback *r, int rc);
-/* With `keeps_live`: returns how many missing names others have created first. Those stay. */
-uint64_t rollback_n_overtaken(const struct rollback *r);
+/* Borrows its arguments. It adds the bytes that it stores to *progress. */
+int rollback_init(struct rollback *r, struct comparison *compare, struct tree_writer *writer,
+                  struct progress *progress);
+void rollback_fini(struct rollback *r); /* accepts {0} */
+/* Begins to undo the difference of a step of the comparison's plan. */
+int rollback_apply(struct rollback *r, const struct step *s);
 
 #endif

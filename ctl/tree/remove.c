@@ -1,80 +1,129 @@
 /*
- * remove.c - kvctl remove. It walks one cut twice: to count, and to delete. So it deletes nothing
- * that was written after the count which the user has confirmed.
+ * remove.c - kvctl remove. It plans within one cut, so it deletes nothing that was written after
+ * the count which the user has confirmed.
  */
 #include <inttypes.h>
 
-#include "ctl/backup/known_keys.h"
+#include "common/base/private_errors.h"
+#include "common/cluster/cluster_uploads.h"
 #include "ctl/backup/source.h"
-#include "ctl/base/holders.h"
-#include "ctl/base/operand.h"
+#include "ctl/base/connection.h"
 #include "ctl/base/output.h"
+#include "ctl/base/path.h"
 #include "ctl/base/stop.h"
-#include "ctl/snapshot/forecast.h"
-#include "ctl/tree/eraser.h"
 #include "ctl/tree/outcome.h"
+#include "ctl/write/absence.h"
+#include "ctl/write/at_rest.h"
+#include "ctl/write/holders.h"
+#include "ctl/write/tree_writer.h"
+
+#define N_NAMED_MAX 20U
 
 struct removal {
-    struct source source;
-    uint64_t n_rows;
-    struct usage size;
+    struct cluster *cluster;
+    struct span dir;
+    struct tree_writer *writer;
+    uint64_t n_rows, n_left;
+    struct upload_sweep uploads; /* as planned */
     struct progress progress;
     struct err *err;
 };
 
-static int count(struct removal *r)
+/* --- the plan --- */
+
+static int plan_row(struct removal *r, const struct cut_row *row)
 {
+    struct name_pair p = {DIFF_EXTRA, buf_span(&row->name), .live = row};
+
+    if (cut_is_damaged(&row->rec.rec) || cut_row_is_denied(row))
+        p = (struct name_pair){cut_row_is_denied(row) ? DIFF_DENIED : DIFF_BLOCKED, .name = p.name};
+    return tree_writer_plan(r->writer, &p);
+}
+
+static int plan_keys(struct removal *r)
+{
+    struct source source = {SOURCE_CUT, r->cluster, .prefix = r->dir};
     struct cut_page page = {.more = true};
-    struct link_table counted = {0};
-    int rc = 0;
+    int rc = at_rest_open_cut(r->cluster, r->dir, &source.cut, r->err);
 
     progress_start(&r->progress);
     while (rc == 0 && page.more) {
-        rc = source_next_page(&r->source, r->source.prefix, 0, &page, r->err);
-        for (size_t i = 0; rc == 0 && i < page.n; i++) {
-            struct usage size;
-
-            rc = forecast_measure(&counted, buf_span(&page.rows[i].name), &page.rows[i], &size);
-            r->size = usage_plus(r->size, size);
-        }
+        rc = source_next_page(&source, r->dir, 0, &page, r->err);
+        for (size_t i = 0; rc == 0 && i < page.n; i++)
+            rc = plan_row(r, &page.rows[i]);
         r->progress.n_keys = r->n_rows += page.n;
         progress_update(&r->progress);
     }
     progress_end(&r->progress);
     cut_page_fini(&page);
-    link_table_fini(&counted);
-    return rc == 0 && r->n_rows == 0 ? outcome_no_directory(r->source.prefix, r->err) : rc;
+    source_close(&source);
+    return rc;
 }
 
-static int erase(struct removal *r, uint64_t *n_left)
+static int make_plan(struct removal *r)
 {
-    struct cut_page page = {.more = true};
-    struct eraser eraser;
-    int rc = 0;
+    int rc = holders_check(r->cluster, r->dir, r->err);
 
-    stop_on_signals();
-    progress_start(&r->progress);
-    r->progress.total = r->n_rows;
-    eraser_init(&eraser, r->source.cluster, &r->progress, r->err);
-    while (rc == 0 && page.more) {
-        rc = source_next_page(&r->source, r->source.prefix, 0, &page, r->err);
-        if (rc == 0)
-            rc = eraser_take(&eraser, &page);
-    }
-    progress_end(&r->progress);
-    *n_left = eraser.n_left;
-    eraser_fini(&eraser);
-    cut_page_fini(&page);
-    return rc;
+    r->uploads = (struct upload_sweep){r->dir, .action = UPLOADS_COUNT};
+    if (rc == 0)
+        rc = tree_writer_new(r->cluster, r->dir, r->err, &r->writer);
+    if (rc == 0)
+        rc = plan_keys(r);
+    if (rc == 0)
+        rc = cluster_sweep_uploads(r->cluster, &r->uploads, NULL, r->err);
+    if (rc == 0 && r->n_rows + r->uploads.n_uploads == 0)
+        rc = absence_explain(r->cluster, r->dir, r->err);
+    return rc < 0 ? err_wrap(r->err, rc, "nothing was removed") : 0;
+}
+
+static int print_plan(const struct ctl *ctl, const struct removal *r, const char *verb)
+{
+    struct outcome o = {verb, .dir = r->dir, .size = tree_writer_usage_before(r->writer),
+                        .n_uploads = r->uploads.n_uploads};
+
+    o.size.bytes += (int64_t)r->uploads.n_bytes;
+    return outcome_print(ctl, &o, &r->progress);
+}
+
+/* --- carrying it out --- */
+
+static void leave(struct removal *r, struct span key, const char *reason)
+{
+    if (r->n_left++ < N_NAMED_MAX)
+        output_warn("'%.*s' stays, because %s", (int)key.len, key.data, reason);
+    tree_writer_spare(r->writer, key);
+}
+
+static int on_deleted(void *removal, const struct key_change *c, int rc)
+{
+    struct removal *r = removal;
+
+    r->progress.done++;
+    r->progress.n_keys += rc == 0;
+    r->progress.n_bytes += rc == 0 ? c->n_bytes : 0;
+    progress_update(&r->progress);
+    if (rc == DELETION_OVERTAKEN)
+        leave(r, c->key, "it has just been changed");
+    return rc == DELETION_OVERTAKEN || rc == -ENOENT ? 0 : rc;
+}
+
+static int apply(void *removal, const struct step *s)
+{
+    struct removal *r = removal;
+
+    if (s->pair.difference == DIFF_EXTRA)
+        return tree_writer_delete(r->writer, s, on_deleted, r);
+    leave(r, s->pair.name,
+          s->pair.difference == DIFF_DENIED ? "it is linked to a file beyond the token's prefix"
+                                            : "too many of its copies are damaged");
+    return 0;
 }
 
 static int check_gone(const struct removal *r)
 {
-    struct known_keys keys = {r->source.cluster, r->source.prefix, .err = r->err};
     unsigned flags;
-    int rc = known_keys_find(&keys, r->source.prefix, &flags);
+    int rc = known_keys_find(tree_writer_keys(r->writer), r->dir, &flags);
 
-    known_keys_fini(&keys);
     if (rc == 0 && (flags & (KNOWN_EXISTS | KNOWN_HAS_ENTRIES)))
         return err_set(r->err, EXIT_ATTENTION,
                        "the directory still has keys; if a program writes there, stop it, and "
@@ -84,63 +133,54 @@ static int check_gone(const struct removal *r)
 
 static int carry_out(const struct ctl *ctl, struct removal *r)
 {
-    struct outcome done = {"Removed", .applied = true};
-    int rc = erase(r, &done.n_left);
+    struct upload_sweep aborted = {r->dir, UPLOADS_ABORT, .id_max = r->uploads.last_id};
+    struct outcome done = {"Removed", .dir = r->dir, .applied = true};
+    int rc = holders_check(r->cluster, r->dir, r->err); /* the answer may have taken long */
 
+    stop_on_signals();
+    progress_start(&r->progress);
+    r->progress.total = r->n_rows;
+    if (rc == 0 && r->uploads.n_uploads > 0)
+        rc = cluster_sweep_uploads(r->cluster, &aborted, NULL, r->err);
+    if (rc == 0)
+        rc = tree_writer_finish(r->writer, tree_writer_replay(r->writer, apply, r));
+    progress_end(&r->progress);
     if (rc < 0)
         return err_wrap(r->err, rc, "failed after removing %" PRIu64 " keys", r->progress.n_keys);
-    done.size = (struct usage){(int64_t)r->progress.n_bytes, (int64_t)r->progress.n_keys};
+    done.size = (struct usage){(int64_t)(r->progress.n_bytes + aborted.n_bytes),
+                               (int64_t)r->progress.n_keys};
+    done.n_uploads = aborted.n_uploads;
+    done.n_left = r->n_left;
     rc = outcome_print(ctl, &done, &r->progress);
     return rc < 0 ? rc : check_gone(r);
 }
 
-static int confirm(const struct ctl *ctl, const struct removal *r)
+static int remove_tree(const struct ctl *ctl, struct removal *r)
 {
-    int rc = ctl->json ? 0
-                       : outcome_print(ctl, &(struct outcome){"This will remove", .size = r->size},
-                                       &r->progress);
+    int rc = make_plan(r);
 
-    if (rc < 0 || ctl_option(ctl, "yes") != NULL)
-        return rc;
-    if (!ctl_can_confirm(ctl))
-        return err_set(r->err, EXIT_USAGE,
-                       "nothing was removed: without a terminal, or with --json, pass --yes");
-    rc = ctl_confirm(ctl, r->err);
-    /* The answer may have taken long. */
-    return rc < 0 ? rc : holders_check(ctl->cluster, r->source.prefix, r->err);
-}
-
-static int remove_tree(struct ctl *ctl, struct span dir, struct err *err)
-{
-    struct removal r = {.err = err};
-    int rc = holders_check(ctl->cluster, dir, err);
-
+    if (rc == 0 && ctl_option(ctl, "dry-run") != NULL)
+        return print_plan(ctl, r, "Would remove");
+    if (rc == 0 && !ctl->json)
+        rc = print_plan(ctl, r, "This will remove");
     if (rc == 0)
-        rc = source_open(&r.source, ctl, dir, err);
-    if (rc == 0)
-        rc = count(&r);
-    if (rc < 0)
-        err_wrap(err, rc, "nothing was removed");
-    else if (ctl_option(ctl, "dry-run") != NULL)
-        rc = outcome_print(ctl, &(struct outcome){"Would remove", .size = r.size}, &r.progress);
-    else if ((rc = confirm(ctl, &r)) == 0)
-        rc = carry_out(ctl, &r);
-    source_close(&r.source);
-    return rc;
+        rc = outcome_confirm(ctl, r->err);
+    return rc == 0 ? carry_out(ctl, r) : rc;
 }
 
 static int run(struct ctl *ctl, struct err *err)
 {
-    struct buf dir = {0};
-    int rc = operand_directory(ctl->operands[0], &dir, err);
+    struct removal r = {.err = err};
+    int rc = path_resolve(ctl, ctl->operands[0], PATH_DIRECTORY, PATH_CHANGES, &r.dir, err);
 
-    if (rc == EXIT_OK && dir.len == 0)
+    if (rc == EXIT_OK && r.dir.len == 0)
         rc = err_set(err, EXIT_USAGE, "refusing to remove the root");
     if (rc == EXIT_OK)
         rc = ctl_connect(ctl, err);
+    r.cluster = ctl->cluster;
     if (rc == EXIT_OK)
-        rc = remove_tree(ctl, buf_span(&dir), err);
-    buf_fini(&dir);
+        rc = remove_tree(ctl, &r);
+    tree_writer_free(r.writer);
     return rc;
 }
 

@@ -9,7 +9,6 @@
 #include "common/base/log.h"
 #include "common/base/private_errors.h"
 #include "common/proto/attrs/attr_list.h"
-#include "ctl/backup/key_writes.h"
 #include "ctl/backup/placement.h"
 #include "ctl/base/output.h"
 
@@ -58,25 +57,15 @@ int unfinished_find(struct unfinished *u, struct err *err)
     return rc;
 }
 
-static int on_end(void *ctx, const struct key_change *c, int rc)
-{
-    (void)ctx, (void)c;
-    return rc;
-}
-
 static int write_marker(const struct unfinished *u, struct key_change c, struct err *err)
 {
-    struct key_writes_opts opts = {u->cluster, err, on_end, .exempt = u->is_exempt,
-                                   .renews_ctime = true};
-    struct key_writes *writes;
-    int rc = key_writes_new(&opts, &writes);
+    int rc;
 
-    if (rc < 0)
-        return rc;
     c.key = u->target;
     c.required_rdev = u->number;
-    rc = key_writes_wait(writes, key_writes_add(writes, &c));
-    key_writes_free(writes);
+    c.renews_ctime = true;
+    rc = tree_writer_add_planned(u->writer, &c, (struct usage){.keys = c.kind == CHANGE_CREATE});
+    rc = tree_writer_finish(u->writer, rc);
     if (rc == -EEXIST || rc == KEY_CHANGED)
         return err_set(err, -EBUSY, "another copy or program has taken the target meanwhile");
     return rc;
@@ -106,13 +95,14 @@ int unfinished_begin(struct unfinished *u, struct err *err)
 
 int unfinished_end(const struct unfinished *u, const struct cut_row *marker, struct err *err)
 {
-    struct key_change c = {.kind = CHANGE_DELETE};
+    struct key_change c = {.kind = CHANGE_UNMARK};
 
     assert(u->number != 0);
     if (marker != NULL) {
         c = (struct key_change){CHANGE_REPLACE, .rec = marker->rec.rec, .saved = marker,
                                 .is_copy = true};
         c.rec.rdev = c.rec.mode != 0 ? u->number : 0;
+        c.rec.expires_ns = 0;
     }
     return write_marker(u, c, err);
 }

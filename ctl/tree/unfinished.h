@@ -9,13 +9,13 @@
 #ifndef KVFS_CTL_TREE_UNFINISHED_H
 #define KVFS_CTL_TREE_UNFINISHED_H
 
-#include "common/cluster/cluster_cut.h"
+#include "ctl/write/tree_writer.h"
 
-/* The caller sets the first three, which are borrowed, and zeroes the others. */
+/* The caller sets the first four, which are borrowed, and zeroes the others. */
 struct unfinished {
     struct cluster *cluster;
     struct span source, target;
-    bool is_exempt;  /* as in write_args */
+    struct tree_writer *writer;
     uint64_t number; /* of the directory, as last seen or written; 0: there is none */
 };
 

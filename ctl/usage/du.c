@@ -10,6 +10,7 @@
 #include "ctl/base/connection.h"
 #include "ctl/base/operand.h"
 #include "ctl/base/output.h"
+#include "ctl/base/path.h"
 #include "ctl/usage/census.h"
 #include "ctl/usage/retained.h"
 
@@ -127,10 +128,11 @@ static int print_json(const struct breakdown *b)
 
 /* --- the command --- */
 
-static int read_options(const struct ctl *ctl, struct breakdown *b, int64_t *age_s, struct err *err)
+static int read_options(struct ctl *ctl, struct breakdown *b, int64_t *age_s, struct err *err)
 {
     const char *age = ctl_option(ctl, "older-than"), *snapshot = ctl_option(ctl, "snapshot");
     int rc = ctl_option_number(ctl, "depth", DEPTH_MAX, &b->depth, err);
+    struct span dir = {0};
 
     b->by_owner = ctl_option(ctl, "by-owner") != NULL;
     if (b->by_owner && ctl_option(ctl, "depth") != NULL)
@@ -142,8 +144,8 @@ static int read_options(const struct ctl *ctl, struct breakdown *b, int64_t *age
     if (rc == EXIT_OK && age != NULL)
         rc = operand_age("--older-than", age, age_s, err);
     if (rc == EXIT_OK && ctl->n_operands > 0)
-        rc = operand_directory(ctl->operands[0], &b->prefix, err);
-    return rc;
+        rc = path_resolve(ctl, ctl->operands[0], PATH_DIRECTORY, PATH_LOOKS, &dir, err);
+    return rc == EXIT_OK ? buf_set(&b->prefix, dir) : rc;
 }
 
 static int run(struct ctl *ctl, struct err *err)

@@ -13,6 +13,7 @@
 #include "common/proto/scope.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
+#include "ctl/base/path.h"
 #include "ctl/watch/mount_path.h"
 #include "ctl/watch/tracker.h"
 
@@ -308,9 +309,7 @@ static int check_access(struct watch *w, struct err *err)
 
 static int run(struct ctl *ctl, struct err *err)
 {
-    const char *prefix = ctl->n_operands > 0 ? ctl->operands[0] : "/";
     struct watch w = {.ctl = ctl,
-                      .prefix = span_str(strcmp(prefix, "/") != 0 ? prefix : ""),
                       .lock = PTHREAD_MUTEX_INITIALIZER,
                       .owes_gap = ctl_option(ctl, "initial-gap") != NULL ||
                                   ctl_option(ctl, "scan") != NULL};
@@ -319,10 +318,10 @@ static int run(struct ctl *ctl, struct err *err)
 
     if (ctl_option_number(ctl, "settle", SETTLE_S_MAX, &w.settle_s, err) != EXIT_OK)
         return EXIT_USAGE;
-    if (w.prefix.len > KEY_LEN_MAX)
-        return err_set(err, EXIT_USAGE, "a prefix has at most %u bytes", KEY_LEN_MAX);
-    if (span_has_prefix(w.prefix, span_str("/")))
-        output_warn("'%s' is a prefix of keys; those of a mount's files have no leading /", prefix);
+    rc = path_resolve(ctl, ctl->n_operands > 0 ? ctl->operands[0] : "", PATH_PREFIX, PATH_LOOKS,
+                      &w.prefix, err);
+    if (rc != EXIT_OK)
+        return rc;
     rc = ctl_open_cluster_with(ctl, opts, err);
     if (rc == 0)
         rc = ctl_connect(ctl, err);

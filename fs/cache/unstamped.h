@@ -1,7 +1,7 @@
 /*
  * unstamped.h - advances the times of directories in which HTTP, S3 or expiry has changed a name.
  *
- * Nodes store such times only later (node/routes/dir_stamps.h), only in directories that have a
+ * Nodes store such times only later (common/cluster/dir_stamps.h), only in directories that have a
  * marker, and not for an expiry. So the feed reports these changes, and each mount shows a later
  * time for as long as it has the directory's inode. Every replica's report advances the time,
  * because a listing may still miss the name after the first.

@@ -20,7 +20,7 @@
 #include "node/http/server.h"
 #include "node/replica/replica.h"
 #include "node/routes/access.h"
-#include "node/routes/dir_stamps.h"
+#include "common/cluster/dir_stamps.h"
 #include "node/routes/watchers.h"
 #include "node/store/watch.h"
 #include "node/upkeep/upkeep.h"

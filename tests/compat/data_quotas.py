@@ -43,6 +43,7 @@ class Quotas(Links):
 
     def resume(self, c, mount, expected):
         check_batch(c, "behind")
+        c.mount("heir", ["writebehind", "subdir=behind"]).stop()  # frees the dead mount's tree for the restore
         check_cors(c.s3(expected["credentials"]))
         check_quotas(c, expected)
         eq(c.http("PUT", f"/kv/{QUOTA}more", bytes(200)).status, 507)

@@ -34,7 +34,7 @@ DRAWS_PER_SEQUENCE = 10  # at most
 ON_FILES = "read", "overwrite", "append", "write", "rename", "link", "unlink", "mkdir", "chmod", "lock"
 # By mode: a batch goes on until each of these has succeeded, and fails if one never does.
 MAIN_STEPS = {
-    "turns": (*ON_FILES, "http_put", "s3_put", "restore_snapshot"),
+    "turns": (*ON_FILES, "http_put", "s3_put", "restore_snapshot", "restore_missing", "kvctl_copy", "kvctl_remove"),
     "race": ON_FILES,
     "exclusive": (*ON_FILES, "take_over"),
     "hard": ("follow_overwrite", *steps_hard.IN_OUTAGE),

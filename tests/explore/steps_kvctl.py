@@ -1,13 +1,16 @@
-"""steps_kvctl.py - snapshots and backups, and restoring a prefix from them."""
+"""steps_kvctl.py - copies and removals of trees, snapshots and backups, and restoring a prefix from those."""
 import contextlib
 import dataclasses
 import os
+import subprocess
 
 import checks
 import tree
 from findings import Finding, Invariant, StepOver, require
+from kvctl import kvctl
+from oracle import EXPIRES
 from rig import TEAM
-from steps import Choice, Pick, step
+from steps import DIR, Choice, Key, Pick, step
 
 SAVED_MAX = 2
 SNAPSHOT, ARCHIVE = Pick(lambda x: x.snapshots[::-1]), Pick(lambda x: x.archives[::-1])
@@ -19,6 +22,47 @@ class Saved:
     name: str
     entries: dict = dataclasses.field(repr=False)
     markers: set = dataclasses.field(repr=False)
+    tar: bytes = dataclasses.field(repr=False)
+
+
+def tar(x, *args, archive=None):
+    return subprocess.run(["tar", "-C", x.oracle.root, "--format=posix", "--numeric-owner", "--acls", "--xattrs",
+                           "--xattrs-include=*", "--warning=no-file-ignored", "--warning=no-existing-file", *args],
+                          input=archive, stdout=subprocess.PIPE, check=True).stdout
+
+
+def is_held(x):
+    return not {"writebehind", "exclusive"}.isdisjoint(x.rig.mounts["M"].options)
+
+
+def change_tree(x, *args):
+    """Runs kvctl, which must refuse while M holds the tree."""
+    if not is_held(x):
+        return x.rig.kvctl(*args)
+    assert b" mount on " in kvctl(x.rig.cluster, *args, code=1).stderr
+    raise StepOver
+
+
+@step(2, source=DIR, target=Key(None, "deep"))
+def kvctl_copy(x, source, target):
+    if source in tree.parents(target) or not x.oracle.foresees_parents(source, target):
+        raise StepOver
+    x.store_all()
+    x.check()
+    change_tree(x, "copy", source, target)
+    x.oracle.copy_parents(source, target)
+    subprocess.run(["cp", "-a", x.oracle.place(source), x.oracle.place(target)], check=True)
+    for key in tree.walk(x.oracle.place, [target]):
+        x.oracle.set_xattr(key, EXPIRES, None)
+
+
+@step(2, directory=DIR)
+def kvctl_remove(x, directory):
+    x.store_all()
+    x.check()
+    change_tree(x, "remove", directory, "--yes")
+    subprocess.run(["rm", "-r", x.oracle.place(directory)], check=True)
+    x.oracle.prune(tree.parents(directory))
 
 
 def save(x, kept):
@@ -26,7 +70,7 @@ def save(x, kept):
         raise StepOver
     x.store_all()
     x.check()
-    return Saved(f"{x.name}-{len(x.log)}", x.oracle.entries, set(x.oracle.markers))
+    return Saved(f"{x.name}-{len(x.log)}", x.oracle.entries, set(x.oracle.markers), tar(x, "-c", *x.tops))
 
 
 @step(2)
@@ -62,7 +106,7 @@ def prepare_restore(x, saved, index):
     """Returns the directory to restore. The manual says to stop the programs that use it."""
     directories = x.by_last_use(key for key, entry in saved.entries.items() if entry.kind == "dir")
     directory = directories[index % len(directories)]
-    if {*map(x.oracle.kind, (directory, *tree.parents(directory)))} - {"dir", None}:
+    if is_held(x) or {*map(x.oracle.kind, (directory, *tree.parents(directory)))} - {"dir", None}:
         raise StepOver
     x.note(f"    of {directory}/")
     numbers = {x.oracle.entries[key].number for key in x.oracle.below(f"{directory}/")}
@@ -127,3 +171,23 @@ def restore_archive(x, saved, index):
         raise StepOver  # tests/mount/test_restore_like_tar.py has names of another type
     x.rig.kvctl("restore", "--prefix", f"{directory}/", "--overwrite", x.rig.cluster.dir / saved.name)
     restore_in_oracle(x, saved, directory, [key for key in entries if x.oracle.kind(key) not in ("dir", None)])
+
+
+def is_like_tar(x, saved, key):
+    """tar skips sockets, links to whatever has a name now, and lets a restored file inherit."""
+    entry, present = saved.entries[key], x.oracle.entries.get(key)
+    if present is None:
+        parent = x.oracle.entries.get(tree.parents(key)[0])
+        return entry.kind != "socket" and (entry.kind == "dir" or entry.links == 1) and not (parent and parent.hands_down)
+    return (present.kind == "dir") == (entry.kind == "dir") and (key in x.oracle.markers or key not in saved.markers)
+
+
+@step(3, saved=SNAPSHOT, index=DIRECTORY)
+def restore_missing(x, saved, index):
+    directory = prepare_restore(x, saved, index)
+    keys = [*reversed(tree.parents(directory)[:-1]), *inside(saved, directory)]
+    if not all(is_like_tar(x, saved, key) for key in keys):
+        raise StepOver
+    x.rig.kvctl("snapshot", "restore", saved.name, "--missing", "--prefix", f"{directory}/")
+    members = [key for key in keys if saved.entries[key].kind != "socket"]
+    tar(x, "-x", "--skip-old-files", "--delay-directory-restore", "--no-recursion", *members, archive=saved.tar)

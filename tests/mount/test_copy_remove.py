@@ -131,7 +131,12 @@ def test_an_interrupted_copy_looks_unfinished_and_can_be_repeated(cluster, mount
     assert "unfinished copy of another" in refusal(cluster, "copy", "src/d00", "dst")
     cluster.http("DELETE", "/kv/src/d00/sub/0000")
     cluster.http("PUT", "/kv/src/d00/sub/0001", b"new")
-    kvctl(cluster, "copy", "src", "dst")
+    cluster.http("PUT", "/kv/dst/upload", b"new")
+    planned = run(cluster, "copy", "src", "dst", "--dry-run")
+    assert (planned["replaced"], planned["deleted"]) == (1, 1 + ("dst/d00/sub/0000" in keys_of(cluster, "dst/d00/")))
+    asked = kvctl(cluster, "copy", "src", "dst", code=2, stdin=subprocess.DEVNULL)
+    assert b"    dst/upload\n" in asked.stdout and b"--yes" in asked.stderr and keys_of(cluster, "dst/u")
+    kvctl(cluster, "copy", "src", "dst", "--yes")
     assert contents(cluster, "dst/") == contents(cluster, "src/")
     soon(lambda: (mount.path / "dst").stat().st_mode & 0o7777, 0o751)
     assert "exists" in refusal(cluster, "copy", "src", "dst")
@@ -166,7 +171,7 @@ def test_copy_refuses_before_it_writes(cluster):
             ("src", "other", 1, "exists"), ("src", "other/file", 1, "is a file"),
             ("src", "other/file/x", 1, "is a file"),
             ("src", "src/in", 2, "into itself"), ("src", "src", 2, "into itself"), ("/", "x", 2, "into itself"),
-            ("src", "/", 2, "new directory"), ("src", "/mnt/x", 2, "new directory"),
+            ("src", "/", 2, "new directory"), ("src", "/mnt/x", 2, "no kvfs mount"),
             ("src", "a/../b", 2, "new directory"),
             ("none", "x", 1, "no directory"), ("other/file", "x", 1, "no directory"),
             ("src", "t" * 100, 1, "longer than"), ("src", "tight/x", 1, "quota exceeded")):
@@ -191,7 +196,7 @@ def test_remove_deletes_a_tree_and_nothing_beside_it(cluster, mount):
     assert "no directory" in refusal(cluster, "remove", "d-link", "--yes")
     with asking(cluster, "remove", "d", answer=b"n\n") as process:
         pass
-    assert process.returncode == 1 and b"remove %d keys" % planned["keys"] in process.output
+    assert process.returncode == 1 and b"remove d/: %d keys" % planned["keys"] in process.output
     done = run(cluster, "remove", "d", "--yes")
     assert (done["keys"], done["bytes"]) == (planned["keys"], planned["bytes"])
     assert [key for key in keys_of(cluster) if key != ".kvfs-root"] == ["d-link"]

@@ -135,11 +135,11 @@ def test_a_full_quota_does_not_prevent_a_takeover(cluster, holder):
     wait_until(lambda: error_of(os.mkdir, new.path / str(time.time_ns())) == errno.EDQUOT, LIMIT_S, "the quota holds")
 
 
-def test_a_snapshot_restore_warns_of_the_holder(cluster, holder):
+def test_a_snapshot_restore_names_the_holder(cluster, holder):
     kvctl(cluster, "snapshot", "create", "before")
     (holder.path / "later").touch()
-    warnings = kvctl(cluster, "snapshot", "restore", "before", "--key-prefix", "lat", "--dry-run", text=True).stderr
-    assert f"an exclusive mount on {os.uname().nodename} holds /;" in warnings
+    refusal = kvctl(cluster, "snapshot", "restore", "before", "--key-prefix=lat", "--dry-run", text=True, code=1).stderr
+    assert f"an exclusive mount on {os.uname().nodename} holds /;" in refusal
 
 
 def test_an_outage_causes_no_failover(cluster, holder):

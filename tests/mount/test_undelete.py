@@ -48,7 +48,9 @@ def test_missing_brings_back_a_tree_and_keeps_newer_work(cluster, mount, make_mo
     assert restore(cluster, "--missing", "--dry-run")["created"] == len(before)
     assert versions(cluster) == untouched
     done = restore(cluster, "--missing", "--prefix=team/")
-    assert done == {"created": len(before), "unchanged": 1, "kept": 2, "replaced": 0, "deleted": 0, "applied": True}
+    assert done == {"created": len(before), "unchanged": 1, "kept": 2, "replaced": 0, "deleted": 0, "applied": True,
+                    "path": "team/"}
+    del untouched["team/"]  # it gets the time of its new entry
     assert untouched.items() <= versions(cluster).items()
     assert described(make_mount().path / "team/gone") == before
     assert b"Nothing is missing" in kvctl(cluster, "snapshot", "restore", "s", "--missing").stdout
@@ -132,7 +134,7 @@ def test_into_skips_existing_keys_and_refuses_bad_places(cluster, save):
     assert b"existing keys skipped" in run("--prefix=d/", "--into=back", code=5).stderr
     assert stored(cluster, "back/d/") == {"a": b"newer", "b": b"old", "extra": b"newer"}
     assert b"'file' is a file" in run("--prefix=d/", "--into=file", code=1).stderr
-    assert b"leading '/'" in run("--into=/back", code=2).stderr
+    assert b"on no kvfs mount" in run("--into=/back", code=2).stderr
     assert b"long" in run("--key-prefix=k", "--into=too-deep", code=1).stderr
     assert keys_of(cluster, "file/") + keys_of(cluster, "too-deep/") == []
 

@@ -217,7 +217,7 @@ def test_bad_input_is_named_and_only_an_admin_may_ask(cluster):
     for *args, named in [("deletions", "--since", "2 fortnights"), ("top", "--sort", "colour"),
                          ("top", "--every", "0"), ("snapshot", "restore", "s", "--deleted-by", "me")]:
         assert named.encode() in kvctl(cluster, *args, named, code=2).stderr
-    assert b"did you mean 'team/'" in kvctl(cluster, "deletions", "--path", "/team").stderr
+    assert b"is on no kvfs mount" in kvctl(cluster, "deletions", "--path", "/team", code=2).stderr
     token = cluster.dir / "writer.token"
     token.write_bytes(kvctl(cluster, "token", "create", "writer").stdout)
     for command in "deletions", "clients", "top":

@@ -87,7 +87,7 @@ def test_without_delete_the_keys_are_named_and_stay(cluster, archive, options, c
 
 def test_a_restore_that_leaves_nothing_says_nothing(cluster, archive):
     done = restore(cluster, archive, "--path=app/sub", "--overwrite", "--json")
-    assert (done.stderr, set(json.loads(done.stdout))) == (b"", {"keys", "bytes", "seconds", "skipped"})
+    assert (done.stderr, set(json.loads(done.stdout))) == (b"", {"path", "keys", "bytes", "seconds", "skipped"})
 
 
 @pytest.mark.parametrize("options, deleted", [
@@ -153,8 +153,8 @@ def test_another_tar_covers_only_its_directories(cluster, archive, members, left
 
 
 def test_nothing_is_deleted_if_nothing_matches(cluster, archive):
-    assert b"has no file or directory" in restore(cluster, archive, "--path=zone", "--delete").stderr
-    assert b"has no file or directory" in restore(cluster, archive, "--path=app/tmp", "--delete").stderr
+    assert b"has no file or directory" in restore(cluster, archive, "--path=zone", "--delete", code=1).stderr
+    assert b"has no file or directory" in restore(cluster, archive, "--path=app/tmp", "--delete", code=1).stderr
     restore(cluster, tar(), "--delete")
     assert keys(cluster) == {*SAVED, *NEW}
 
@@ -292,7 +292,7 @@ def test_a_key_that_is_written_after_the_listing_stays(secured):
                                "--token-file", secured.file("team")):
         soon(lambda: "team/n000" in keys(secured), False)
         assert secured.call("admin", "PUT", "/kv/team/z/late", b"new").status == 200
-    assert keys(secured) == {"hr/a", "team/", "team/a", "team/link", "team/z/late"}
+    assert keys(secured) == {"hr/a", "team/", "team/a", "team/link", "team/z/", "team/z/late"}
     assert result[0] == 5
     assert b"may not delete it" in result[1] and b"has just been changed" in result[1]
     with tarfile.open(fileobj=io.BytesIO(backup(secured))) as saved:

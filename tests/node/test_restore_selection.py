@@ -37,7 +37,7 @@ def backup(cluster):
     ("--path=d", []), ("--key-prefix=db", ["db", "db-wal"])])
 def test_a_path_selects_whole_names_and_a_prefix_does_not(cluster, archive, source, option, restored):
     kvctl(cluster, *(["restore", archive, "--overwrite"] if source == "archive" else ["snapshot", "restore", "s"]),
-          option)
+          option, code=0 if restored else 1)
     assert files_of(backup(cluster)) == {key: b"old" if key in restored else b"new" for key in KEYS}
 
 
@@ -61,7 +61,7 @@ def test_a_dry_run_predicts_the_restore_and_changes_nothing(cluster, archive, op
     cluster.http("DELETE", "/kv/db")
     before = backup(cluster)
     *keys, summary = restore("--dry-run").splitlines()
-    assert keys == listed and summary.startswith(f"Would restore {len(listed)} key")
+    assert keys == listed and summary.startswith(f"Would restore db: {len(listed)} key")
     predicted = json.loads(restore("--dry-run", "--json"))
     assert backup(cluster) == before
     assert {**json.loads(restore("--json")), "seconds": 0} == {**predicted, "seconds": 0}

@@ -114,8 +114,8 @@ def restoring(t, c):
         master, terminal = os.openpty()
         os.write(master, b"n\n")
         plan = kvctl(c, "snapshot", "restore", "one", "--prefix=a/", stdin=terminal, stderr=terminal, code=1).stdout
-        eq(plan.decode().split()[8:], "bring back 2 keys a/tiny a/two-blocks replace 2 keys a/large a/small "
-                                      "delete 1 key a/extra".split())
+        eq(plan.decode().split(), "To return a/ to the snapshot one, this will: bring back 2 keys a/tiny a/two-blocks "
+                                  "replace 2 keys a/large a/small delete 1 key a/extra".split())
         eq(run(c, "snapshot", "restore", "one", "--dry-run")["applied"], False)
         assert contents(c) == changed
     with t.claim("restore makes the keys below a prefix what they were, and then finds nothing to do"):

@@ -88,15 +88,13 @@ def test_a_file_is_charged_at_its_last_name(cluster, make_mount, mode):
     assert cluster.http("GET", "/kv/a/log").body.startswith(PIECE + b"more")
 
 
-def test_each_command_warns_of_a_leading_slash(cluster):
+def test_each_command_refuses_a_path_that_is_on_no_mount(cluster):
     archive = cluster.dir / "backup.tar"
-    assert b"did you mean 'team/'?" in kvctl(cluster, "backup", archive, "--prefix", "/team", code=1).stderr
     kvctl(cluster, "backup", archive)
-    for command in (["quota", "set", "--keys=9"], ["quota", "remove"],
-                    ["restore", archive, "--key-prefix"], ["snapshot", "create", "s", "--prefix"],
-                    ["snapshot", "restore", "s", "--key-prefix"]):
-        assert b"did you mean 'team/'?" in kvctl(cluster, *command, "/team").stderr, command
-    assert b"did you mean 'team/'?" in kvctl(cluster, "du", "/team", code=1).stderr
+    for command in (["backup", archive, "--prefix"], ["quota", "set", "--keys=9"], ["quota", "remove"], ["du"],
+                    ["restore", archive, "--prefix"], ["snapshot", "create", "s", "--prefix"],
+                    ["snapshot", "restore", "s", "--path"], ["watch"], ["top"], ["tree", "list"]):
+        assert b"is on no kvfs mount" in kvctl(cluster, *command, "/team", code=2).stderr, command
     assert kvctl(cluster, "quota", "set", "/", "team", "--keys=9").stderr == b""
 
 

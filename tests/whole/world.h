@@ -16,7 +16,7 @@
 #define REPLICAS_MAX 5U
 #define FOUNDING_VIRTUAL_NODES 16U
 #define SEATS_MAX 32U
-#define WORKLOADS_MAX 16U
+#define WORKLOADS_MAX 17U
 #define FULL_AFTERMATH_US (10 * VT_S) /* a node takes its disk for full that long after a refusal */
 #define CONFIG_FILE "cluster.json"
 

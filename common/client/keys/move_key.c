@@ -79,7 +79,7 @@ static void moving_step(struct job *job)
     struct moving *m = (struct moving *)job;
     const struct rename_args *a = &m->args->rename;
     const struct read_args read = {.key = a->from, .scope = a->scope, .as_keys = true};
-    const struct ceilings_args ceilings = {a->from, a->to, &m->ceilings};
+    const struct ceilings_args ceilings = {a->from, a->to, .ceilings = &m->ceilings};
 
     if (m->phase == PHASE_AWAIT_MOVES) {
         m->phase = PHASE_CEILINGS;

@@ -46,6 +46,8 @@ static void judge(struct checking *ch, struct dir *d, const struct record *marke
 {
     bool is_leftover = d->state == DIR_AWAITED && ballot_cmp(marker->version, d->is.seen) == 0;
 
+    if (ch->mc->saw != NULL)
+        ch->mc->saw(ch->mc, d->is.key, marker);
     ch->mc->met |= checked_dir_has_changed(&d->is, marker);
     if (marker_is_moving(d->is.key, marker) && !is_leftover) {
         d->state = DIR_MOVING;

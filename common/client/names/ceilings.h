@@ -10,6 +10,7 @@
 struct ceilings_args {
     struct span from, to;
     struct buf *ceilings;
+    bool is_implicit; /* the source is a directory without a marker */
 };
 
 /*
@@ -24,5 +25,8 @@ struct op *ceilings_read_dirs(struct client *c, const struct ceilings_args *args
  * still limits the key. Ends like inherit_find(), which must follow.
  */
 struct op *ceilings_make_dirs(struct op *parent, struct buf *ceilings, op_done_fn *done, void *arg);
+/* The same for args->to, for a client that gives that key its rights itself. */
+struct op *ceilings_make_dirs_above(struct client *c, const struct ceilings_args *args,
+                                    op_done_fn *done, void *arg);
 
 #endif

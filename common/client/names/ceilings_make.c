@@ -71,7 +71,9 @@ static void on_read(void *arg, struct read_result *res)
     const struct record *marker = &res->rec.rec;
     int err = res->err;
 
-    if (err == 0 && (d->phase == PHASE_REREAD || proves_directory(d, marker)))
+    if (err == -EACCES) /* it lies above the token's prefix */
+        err = descend(d, &unmarked, false);
+    else if (err == 0 && (d->phase == PHASE_REREAD || proves_directory(d, marker)))
         err = descend(d, record_is_live(marker) ? marker : &unmarked, false);
     else
         d->phase = PHASE_LIST;
@@ -94,7 +96,7 @@ static void on_name_read(void *arg, struct read_result *res)
     if (res->err == 0 && inherit_is_link(&res->rec.rec))
         job_resume(d, inherit_refuse_link(d->dir, &res->why), &res->why);
     else
-        resume(d, res->err, &res->why);
+        resume(d, res->err == -EACCES ? 0 : res->err, &res->why);
 }
 
 static int edit_marker(void *ctx, const struct record *cur, struct value value, struct draft *next)
@@ -168,11 +170,11 @@ static void descent_finish(struct job *job, int err)
     buf_fini(&d->attrs);
 }
 
-struct op *ceilings_make_dirs(struct op *parent, struct buf *ceilings, op_done_fn *done, void *arg)
+static const struct job_type descent_type = {sizeof(struct descent), OP_OF_NODE, descent_step,
+                                             descent_finish};
+
+static struct op *begin(struct descent *d, struct buf *ceilings)
 {
-    static const struct job_type type = {sizeof(struct descent), OP_OF_NODE, descent_step,
-                                         descent_finish};
-    struct descent *d = job_new_child(&type, parent, done, arg);
     struct span key;
 
     if (d == NULL)
@@ -185,4 +187,21 @@ struct op *ceilings_make_dirs(struct op *parent, struct buf *ceilings, op_done_f
     ceilings_pass(ceilings, d->level + 1, &unmarked);
     enter_next(d);
     return &d->job.op;
+}
+
+struct op *ceilings_make_dirs(struct op *parent, struct buf *ceilings, op_done_fn *done, void *arg)
+{
+    return begin(job_new_child(&descent_type, parent, done, arg), ceilings);
+}
+
+struct op *ceilings_make_dirs_above(struct client *c, const struct ceilings_args *args,
+                                    op_done_fn *done, void *arg)
+{
+    struct descent *d = job_new(&descent_type, c, args->to, 0);
+
+    if (d != NULL) {
+        d->job.done = done;
+        d->job.arg = arg;
+    }
+    return begin(d, args->ceilings);
 }

@@ -57,9 +57,11 @@ static void on_read(void *arg, struct read_result *res)
 
 static void on_source_read(void *arg, struct read_result *res)
 {
-    begin_climb(arg);
-    job_resume(arg, res->err == 0 && !record_is_live(&res->rec.rec) ? -ENOENT : res->err,
-               &res->why);
+    struct climb *c = arg;
+    bool has_left = res->err == 0 && !record_is_live(&res->rec.rec) && !c->args.is_implicit;
+
+    begin_climb(c);
+    job_resume(c, has_left ? -ENOENT : res->err, &res->why);
 }
 
 /* A move takes the markers before the files, so the source may have had other rights. */

@@ -21,6 +21,8 @@ struct move_check {
     enum await_role role;
     uint32_t patience_ms; /* unless 0: fail with -EAGAIN after so long */
     bool is_lenient;      /* a marker that has no quorum counts as at rest */
+    /* Gets each marker that is read, on the client's thread. May be NULL. */
+    void (*saw)(struct move_check *mc, struct span dir, const struct record *marker);
     /* The result. True: there was a move, so what was read before the check may be outdated. */
     bool met;
     struct buf dirs, path; /* private: what was added, and the last of the paths */

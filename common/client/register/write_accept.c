@@ -292,6 +292,7 @@ static void accept_send(struct write_op *w, struct round *r, unsigned i)
     struct message m = {.kind = MSG_ACCEPT, .record = w->at.draft.rec};
 
     abridge(w, r->legs[i].node, &m);
+    m.flags |= w->args.unstamped ? MSG_UNSTAMPED : 0;
     if (i < w->to.n_fit) /* a hedge does not hide that a replica is down */
         report_of(w, r->legs[i].node)->state = REPORT_PENDING;
     r->legs[i].call.spare = is_spare(w, r);

@@ -14,7 +14,7 @@
 #include "common/proto/keypath.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/backup/footprint.h"
-#include "ctl/backup/markers.h"
+#include "ctl/write/markers.h"
 #include "ctl/backup/settings.h"
 #include "ctl/base/output.h"
 #include "ctl/base/stop.h"

@@ -18,7 +18,7 @@ struct offsite_job {
 };
 
 /* Sets the prefix, and calls repository_locate(). Needs no cluster. */
-int offsite_locate(struct offsite_job *job, const struct ctl *ctl, struct err *err);
+int offsite_locate(struct offsite_job *job, struct ctl *ctl, struct err *err);
 /* Sets job->cluster, and checks that it and the token allow backups. */
 int offsite_connect(struct offsite_job *job, struct ctl *ctl, struct err *err);
 

@@ -145,7 +145,7 @@ static int read_recorded(struct job_options *o, const struct offsite_job *job,
                                    installed_timer_option(&o->timer, "restic-options"));
 }
 
-int job_options_read(struct job_options *o, struct offsite_job *job, const struct ctl *ctl,
+int job_options_read(struct job_options *o, struct offsite_job *job, struct ctl *ctl,
                      struct err *err)
 {
     const char *password_file = ctl_option(ctl, "password-file");

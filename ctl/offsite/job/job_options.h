@@ -28,7 +28,7 @@ struct job_options {
  * Reads JOB_OPTIONS, locates the job, and sets the access to its repository. No other thread may
  * exist yet. May also return EXIT_USAGE.
  */
-int job_options_read(struct job_options *o, struct offsite_job *job, const struct ctl *ctl,
+int job_options_read(struct job_options *o, struct offsite_job *job, struct ctl *ctl,
                      struct err *err);
 void job_options_fini(struct job_options *o);
 

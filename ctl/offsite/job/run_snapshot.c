@@ -2,7 +2,7 @@
 #include "ctl/offsite/job/run_snapshot.h"
 
 #include "common/cluster/cluster_cut.h"
-#include "ctl/backup/markers.h"
+#include "ctl/write/markers.h"
 #include "ctl/base/stop.h"
 
 static int on_tick(void *snapshot, const struct snap *so_far)

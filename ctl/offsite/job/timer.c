@@ -104,8 +104,8 @@ static void add_path_option(struct buf *out, const char *name, const char *path)
     free(absolute);
 }
 
-static int write_command(struct buf *out, const struct ctl *ctl, const char *restic_options,
-                         struct err *err)
+static int write_command(struct buf *out, const struct ctl *ctl, struct span prefix,
+                         const char *restic_options, struct err *err)
 {
     char kvctl[PATH_MAX];
 
@@ -116,7 +116,7 @@ static int write_command(struct buf *out, const struct ctl *ctl, const char *res
     buf_add_str(out, " offsite run --" SCHEDULED_OPTION);
     add_path_option(out, "config", ctl->cfg->path);
     add_path_option(out, "token-file", ctl->token_file);
-    add_option(out, "prefix", ctl_option(ctl, "prefix"));
+    add_option(out, "prefix", prefix.len > 0 ? (const char *)prefix.data : NULL); /* see path.h */
     add_option(out, "restic-options", restic_options);
     buf_u8(out, '\n');
     return 0;
@@ -207,7 +207,7 @@ int offsite_timer_install(const struct offsite_job *job, const struct ctl *ctl, 
         write_variables(&files[VARIABLES].text);
         write_timers(files, minute, mark.path);
         write_service(&files[SERVICE].text, files[VARIABLES].path, mark.path);
-        rc = write_command(&files[SERVICE].text, ctl, restic_options, err);
+        rc = write_command(&files[SERVICE].text, ctl, job->prefix, restic_options, err);
     }
     if (rc == 0)
         rc = new_files_replace(files, N_FILES, err);

@@ -24,7 +24,7 @@ struct restore {
     struct history history;
     const struct saved_backup *backup;
     struct span path;
-    struct buf into;
+    struct buf target; /* --into, and then the path */
     uint64_t space;
     bool salvages;
     enum {
@@ -136,7 +136,7 @@ static int find_record(struct restore *r, struct err *err)
 {
     int rc;
 
-    r->record = (struct restore_record){.path = r->path, .into = buf_span(&r->into)};
+    r->record = (struct restore_record){.path = r->path, .into = r->load.into};
     rc = restore_record_read(r->load.cluster, &r->record, &r->record_storage, err);
     r->recorded = rc == 0 ? RECORD_FOUND : RECORD_NONE;
     return rc;
@@ -152,7 +152,7 @@ static int look_for_record(struct restore *r, struct err *err)
 
 static void write_record(struct restore *r)
 {
-    struct restore_record own = {r->path, buf_span(&r->into), span_str(r->backup->id),
+    struct restore_record own = {r->path, r->load.into, span_str(r->backup->id),
                                  .location = span_str(r->repository.location)};
     struct err why = {0};
 
@@ -227,11 +227,11 @@ static int restore_settings(struct restore *r, struct span text, struct err *err
 
 static int restore_keys(struct restore *r, struct err *err)
 {
-    bool is_everything = r->path.len + r->into.len + r->backup->prefix.len == 0;
+    bool is_everything = r->path.len + r->load.into.len + r->backup->prefix.len == 0;
     struct progress *progress = r->load.progress;
     struct buf settings = {0};
     struct retrieval_args args = {&r->repository,
-                                  {&r->history, r->backup, r->path, buf_span(&r->into)},
+                                  {&r->history, r->backup, r->path, r->load.into},
                                   r->space,
                                   is_everything && r->load.mode == LOAD_STORE ? &settings : NULL,
                                   r->salvages};
@@ -272,34 +272,38 @@ static int restore_backup(struct restore *r, bool json, struct err *err)
     return rc;
 }
 
-static int read_options(struct restore *r, const struct ctl *ctl, struct err *err)
+static int read_options(struct restore *r, struct ctl *ctl, struct err *err)
 {
-    const char *path = ctl_option(ctl, "path");
     const char *space = ctl_option(ctl, "space");
     int64_t n_bytes = 0;
     int rc;
 
-    if (path != NULL && path[0] == '\0')
-        return err_set(err, EXIT_USAGE, "--path is empty; omit it to restore everything");
     if (space != NULL &&
         (quantity_parse(space, QUANTITY_BYTES, &n_bytes) < 0 || n_bytes < SPACE_MIN))
         return err_set(err, EXIT_USAGE, "--space: '%s' is not a size of at least 1M", space);
-    r->path = span_str(path != NULL ? path : "");
-    rc = into_parse(ctl, r->path, &r->into, err);
+    rc = selection_parse_path(ctl, PATH_CHANGES, &r->path, err);
+    if (rc == EXIT_OK)
+        rc = into_parse(ctl, r->path, &r->load.into, err);
     if (rc != EXIT_OK)
         return rc;
+    buf_add_span(&r->target, r->load.into);
+    buf_add_span(&r->target, r->path);
+    r->load.target = buf_span(&r->target);
+    r->load.is_path = r->path.len > 0;
     r->space = (uint64_t)n_bytes;
     r->salvages = ctl_option(ctl, "salvage") != NULL;
     load_read_options(&r->load, ctl);
     if (ctl_option(ctl, "give-up") != NULL && r->load.mode != LOAD_STORE)
         return err_set(err, EXIT_USAGE, "--give-up cannot be combined with --dry-run");
-    return EXIT_OK;
+    return r->target.err;
 }
 
 static int restore(struct restore *r, const struct ctl *ctl, struct err *err)
 {
     int rc = look_for_record(r, err);
 
+    if (rc == 0)
+        rc = load_prepare(&r->load);
     if (rc == 0)
         rc = history_load(&r->history, &r->repository, err);
     if (rc == 0)
@@ -323,7 +327,8 @@ static int run_restore(struct ctl *ctl, struct err *err)
     history_fini(&r.history);
     repository_fini(&r.repository);
     buf_fini(&r.record_storage);
-    buf_fini(&r.into);
+    load_release(&r.load);
+    buf_fini(&r.target);
     return rc;
 }
 
@@ -338,9 +343,7 @@ const struct command offsite_restore_command = {
     .manual = "backups.md",
     .n_operands_max = 1,
     .options = {REPOSITORY_OPTIONS,
-                {.name = "path",
-                 .value = "KEY",
-                 .help = "Restore only this file or directory, named from the mount's root."},
+                PATH_OPTION,
                 {.name = "backup",
                  .value = "ID",
                  .fallback = "the last complete one",

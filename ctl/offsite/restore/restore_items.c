@@ -12,7 +12,7 @@
 #include "common/proto/keypath.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/backup/into.h"
-#include "ctl/backup/markers.h"
+#include "ctl/write/markers.h"
 #include "ctl/base/output.h"
 #include "ctl/base/stop.h"
 
@@ -341,7 +341,7 @@ int restore_items_next(struct restore_items *s, struct item **out)
     *out = NULL;
     if (rc == 0 && s->window.n == 0 && s->n_matches == 0)
         return err_set(s->load->err, -ENOENT,
-                       "the backup has no keys at '%.*s'; give a path from the mount's root, or "
+                       "the backup has no keys at '%.*s'; check the path, or "
                        "choose another backup with --backup",
                        (int)s->scope->path.len, s->scope->path.data);
     if (rc < 0 || s->window.n == 0)

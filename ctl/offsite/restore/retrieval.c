@@ -165,6 +165,7 @@ static int count_item(struct retrieval *r, const struct item *it)
 {
     struct span key = buf_span(&it->key), reason = buf_span(&it->file.reason);
     struct tar_member m = member_of(it);
+    int rc;
 
     if (!it->entry.member.is_above && leftovers_note(&r->leftovers, key) < 0)
         return -ENOMEM;
@@ -180,8 +181,9 @@ static int count_item(struct retrieval *r, const struct item *it)
         return 0;
     case ITEM_EXISTS:
         r->load->n_existing++;
-        if (loader_skip(r->loader, &m) < 0)
-            return -ENOMEM;
+        rc = loader_skip(r->loader, &m);
+        if (rc < 0)
+            return rc;
         break;
     case ITEM_WANTED:
         break;
@@ -250,21 +252,17 @@ static int import_all(struct retrieval *r)
 static int finish_leftovers(struct retrieval *r)
 {
     const struct restore_scope *scope = &r->args->scope;
-    struct buf covered = {0}, range = {0};
+    struct buf covered = {0};
     int rc;
 
     buf_add_span(&covered, scope->into);
     buf_add_span(&covered, buf_span(&scope->backup->prefix));
-    buf_add_span(&range, scope->into);
-    buf_add_span(&range, scope->path);
-    rc = covered.err < 0 || range.err < 0 ? -ENOMEM
-                                          : leftovers_cover(&r->leftovers, buf_span(&covered));
+    rc = covered.err < 0 ? covered.err : leftovers_cover(&r->leftovers, buf_span(&covered));
     if (rc == 0)
         rc = leftovers_finish(&r->leftovers,
-                              (struct key_selection){buf_span(&range), scope->path.len > 0},
+                              (struct key_selection){r->load->target, r->load->is_path},
                               scope->backup->kind == BACKUP_COMPLETE && !r->contents.is_cut);
     buf_fini(&covered);
-    buf_fini(&range);
     return rc;
 }
 

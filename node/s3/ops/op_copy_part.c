@@ -61,7 +61,8 @@ static struct op *describe_source(struct client *client, void *ctx, op_done_fn *
 {
     struct s3_request *rq = ctx;
     const struct part_copy *c = rq->state;
-    const struct ceilings_args args = {c->source.name.key, rq->name.key, &rq->object.source};
+    const struct ceilings_args args = {c->source.name.key, rq->name.key,
+                                       .ceilings = &rq->object.source};
 
     buf_u64(args.ceilings, span_eq(args.from, args.to) ? record_value_id(&rq->read.rec.rec) : 0);
     buf_u64(args.ceilings, c->extent.source_offset);

@@ -13,8 +13,9 @@
 #define FORESTS_MAX 4 /* areas with trees, whose many keys make each ring change costly */
 
 static const struct workload *const table[] = {
-    &appends, &overwrites, &replacements, &patches, &file_moves, &directory_moves, &links,   &races,
-    &locks,   &trees,      &swaps,        &expiry,  &quotas,     &snapshots,       &backups, &dates,
+    &appends, &overwrites, &replacements, &patches, &file_moves, &directory_moves,
+    &links,   &races,      &locks,        &trees,   &swaps,      &expiry,
+    &quotas,  &snapshots,  &backups,      &dates,   &commands,
 };
 
 #define N_WORKLOADS (sizeof(table) / sizeof(table[0]))

@@ -32,7 +32,8 @@ struct workload {
 };
 
 extern const struct workload trees, overwrites, replacements, patches, appends, file_moves,
-    directory_moves, links, races, locks, swaps, expiry, dates, quotas, snapshots, backups;
+    directory_moves, links, races, locks, swaps, expiry, dates, quotas, snapshots, backups,
+    commands;
 
 /* Sets world.workloads. */
 void workloads_draw(void);

@@ -2,8 +2,8 @@
  * known_keys.h - what a restore knows of the keys in its target: what listings have shown, and what
  * it has done since. One thread. Memory: a slot of an id_map for each key and directory seen.
  */
-#ifndef KVFS_CTL_BACKUP_KNOWN_KEYS_H
-#define KVFS_CTL_BACKUP_KNOWN_KEYS_H
+#ifndef KVFS_CTL_WRITE_KNOWN_KEYS_H
+#define KVFS_CTL_WRITE_KNOWN_KEYS_H
 
 #include "common/base/id_map.h"
 #include "common/cluster/cluster.h"
@@ -18,6 +18,8 @@ enum known_flags {
     KNOWN_RESTORED = 1 << 5,         /* this run has made the key or directory */
     KNOWN_SHADOWED_FILE = 1 << 6,    /* the backup has the key beside a directory of its name ... */
     KNOWN_SHADOWED_SYMLINK = 1 << 7, /* ... and it is a symlink there */
+    KNOWN_KEEPS_CHANGED = 1 << 8,    /* a file stays in the directory, although it differs ... */
+    KNOWN_GETS_FILES = 1 << 9,       /* ... and another is restored there */
 };
 
 /* The caller sets the first three, which are borrowed, and zeroes the others. */
@@ -36,6 +38,10 @@ struct known_keys {
 int known_keys_find(struct known_keys *k, struct span key, unsigned *flags);
 /* Returns the flags that are known already. */
 unsigned known_keys_peek(const struct known_keys *k, struct span key);
+/* Notes the saved size and mtime of a file that stays. 0 or -ENOMEM. */
+int known_keys_note_saved(struct known_keys *k, struct span key, const struct record *saved);
+/* True if the file was listed with those. */
+bool known_keys_is_as_saved(const struct known_keys *k, struct span key);
 /* Clears and then sets flags. KNOWN_EXISTS gives entries to all directories above. 0 or -ENOMEM. */
 int known_keys_change(struct known_keys *k, struct span key, unsigned clear, unsigned set);
 void known_keys_fini(struct known_keys *k);

@@ -3,7 +3,7 @@
  * has covered. A restore thus costs one listing for each page of existing keys that it touches,
  * and next to none in an empty target. No range is listed twice, so no listing undoes a change.
  */
-#include "ctl/backup/known_keys.h"
+#include "ctl/write/known_keys.h"
 
 #include <errno.h>
 #include <string.h>
@@ -14,7 +14,11 @@
 #include "common/client/register/expiry.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
+#include "ctl/write/at_rest.h"
 
+#define LISTED_SHIFT 16U
+#define SAVED_SHIFT 40U
+#define LOOK_MASK UINT64_C(0xffffff)
 #define PAGE_LEN 500U
 #define PAGE_LEN_OUTSIDE 2U /* a marker and an entry */
 
@@ -30,17 +34,41 @@ static uint64_t id_of(struct span key)
 
 unsigned known_keys_peek(const struct known_keys *k, struct span key)
 {
-    return (unsigned)id_map_get(&k->flags, id_of(key));
+    return (uint16_t)id_map_get(&k->flags, id_of(key));
 }
 
 int known_keys_change(struct known_keys *k, struct span key, unsigned clear, unsigned set)
 {
-    int rc = id_map_set(&k->flags, id_of(key), (known_keys_peek(k, key) & ~clear) | set);
+    uint64_t id = id_of(key);
+    int rc = id_map_set(&k->flags, id, (id_map_get(&k->flags, id) & ~(uint64_t)clear) | set);
 
     while (rc == 0 && (set & KNOWN_EXISTS) && (key = key_parent(key)).len > 0 &&
            !(known_keys_peek(k, key) & KNOWN_HAS_ENTRIES))
-        rc = id_map_set(&k->flags, id_of(key), known_keys_peek(k, key) | KNOWN_HAS_ENTRIES);
+        rc = known_keys_change(k, key, 0, KNOWN_HAS_ENTRIES);
     return rc;
+}
+
+/* Above its flags, a key has a digest of its listed size and mtime, and one of the saved ones. */
+static int set_look(struct known_keys *k, struct span key, unsigned shift, uint64_t size,
+                    int64_t mtime_ns)
+{
+    uint64_t id = id_of(key), look = (hash_fmix64(size ^ hash_fmix64((uint64_t)mtime_ns)) | 1);
+
+    return id_map_set(&k->flags, id,
+                      (id_map_get(&k->flags, id) & ~(LOOK_MASK << shift)) | (look & LOOK_MASK)
+                                                                                << shift);
+}
+
+int known_keys_note_saved(struct known_keys *k, struct span key, const struct record *saved)
+{
+    return set_look(k, key, SAVED_SHIFT, saved->size, saved->mtime_ns);
+}
+
+bool known_keys_is_as_saved(const struct known_keys *k, struct span key)
+{
+    uint64_t state = id_map_get(&k->flags, id_of(key));
+
+    return state >> SAVED_SHIFT != 0 && state >> SAVED_SHIFT == (state >> LISTED_SHIFT & LOOK_MASK);
 }
 
 /* --- ranges --- */
@@ -125,6 +153,8 @@ static int note_entry(struct known_keys *k, const struct entry *e)
         flags |= KNOWN_SYMLINK;
     if (S_ISDIR(e->mode) && (!e->no_xattrs || (e->mode & S_ISGID)))
         flags |= KNOWN_MAY_PASS_ON;
+    if (set_look(k, e->key, LISTED_SHIFT, e->size, e->mtime_ns) < 0)
+        return -ENOMEM;
     return known_keys_change(k, e->key, 0, flags);
 }
 
@@ -173,7 +203,7 @@ static int list_from(struct known_keys *k, struct span prefix, struct span from,
     do {
         list_result_fini(&page);
         args.start_after = buf_span(&after);
-        rc = after.err < 0 ? after.err : cluster_list(k->cluster, &args, NULL, &page);
+        rc = after.err < 0 ? after.err : at_rest_list(k->cluster, &args, &page);
     } while (rc == 0 && page.more && span_cmp(buf_span(&page.next), from) < 0 &&
              (rc = buf_set(&after, buf_span(&page.next))) == 0);
     if (rc == 0)

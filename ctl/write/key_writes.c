@@ -2,7 +2,7 @@
  * key_writes.c - each change runs on the I/O threads to its end: it reads a saved value, writes the
  * key, and first deletes it if it must.
  */
-#include "ctl/backup/key_writes.h"
+#include "ctl/write/key_writes.h"
 
 #include <stdlib.h>
 
@@ -11,9 +11,10 @@
 #include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/ctime.h"
 #include "common/proto/attrs/overwrite.h"
-#include "ctl/backup/markers.h"
-#include "ctl/backup/upload.h"
+#include "ctl/archive/member.h"
 #include "ctl/base/output.h"
+#include "ctl/write/extents.h"
+#include "ctl/write/markers.h"
 
 #define N_WRITES 64U
 #define WRITE_BYTES_MAX (16U << 20)
@@ -96,7 +97,7 @@ static int draft_key(struct key_write *w, const struct record *cur, struct draft
         cur->rdev != 0 && (updates || cur->rdev == c->kept_rdev) ? cur->rdev : c->rec.rdev;
     next->rec.mtime_ns = c->rec.mtime_ns;
     next->rec.ctime_ns =
-        w->opts->renews_ctime ? ctime_next_in_cluster(cur->ctime_ns, now_ns) : c->rec.ctime_ns;
+        c->renews_ctime ? ctime_next_in_cluster(cur->ctime_ns, now_ns) : c->rec.ctime_ns;
     next->rec.atime_ns = c->rec.atime_ns;
     next->rec.attrs = buf_span(&w->attrs);
     next->rec.expires_ns = c->rec.expires_ns;
@@ -107,6 +108,25 @@ static int draft_key(struct key_write *w, const struct record *cur, struct draft
     return 0;
 }
 
+static bool deletes(const struct key_change *c)
+{
+    return c->kind == CHANGE_DELETE || c->kind == CHANGE_UNMARK;
+}
+
+static int draft_tombstone(const struct key_write *w, const struct record *cur, struct draft *next)
+{
+    const struct key_change *c = &w->change;
+
+    if (!record_is_live(cur))
+        return w->step == STEP_MAKE_ROOM ? -EALREADY : -ENOENT;
+    if (marker_is_moving(c->key, cur) ||
+        (deletes(c) && !listed_state_holds(c->listed, c->key, cur)))
+        return DELETION_OVERTAKEN;
+    next->rec.flags = RECORD_TOMBSTONE;
+    next->rec.mtime_ns = (int64_t)cluster_now(w->opts->cluster).now_us * 1000;
+    return 0;
+}
+
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
     struct key_write *w = ctx;
@@ -114,13 +134,13 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     (void)cur_value;
     if (w->change.required_rdev != 0 && cur->rdev != w->change.required_rdev)
         return KEY_CHANGED;
-    if (w->change.kind == CHANGE_DELETE || w->step == STEP_MAKE_ROOM) {
-        next->rec.flags = RECORD_TOMBSTONE;
-        return record_is_live(cur) ? 0 : -EALREADY;
-    }
+    if (deletes(&w->change) || w->step == STEP_MAKE_ROOM)
+        return draft_tombstone(w, cur, next);
     if (w->change.kind == CHANGE_CREATE && record_is_live(cur) &&
         !key_is_soft_deleted(w->change.key, cur->mode))
         return -EEXIST;
+    if (marker_is_moving(w->change.key, cur))
+        return DIRECTORY_MOVING;
     return record_is_home(cur) ? NAME_IS_LINKED : draft_key(w, cur, next);
 }
 
@@ -128,6 +148,8 @@ static void end_write(struct key_write *w, int rc, const struct err *why)
 {
     w->rc = rc == NAME_IS_LINKED ? -EBUSY : rc; /* somebody has linked it again */
     w->why = *why;
+    if (rc == DIRECTORY_MOVING)
+        w->rc = err_set(&w->why, -EBUSY, "it is being renamed");
     window_post(w->slot);
 }
 
@@ -154,6 +176,8 @@ static void on_written(void *arg, struct write_result *res)
         w->step = w->step == STEP_STORE ? STEP_MAKE_ROOM : STEP_STORE_AGAIN;
         send_write(w);
     } else {
+        w->change.is_new_name = w->step != STEP_STORE || w->change.kind == CHANGE_CREATE ||
+                                !res->existed || res->rec_is == WRITE_SUPERSEDED;
         end_write(w, rc, &res->why);
     }
 }
@@ -161,7 +185,12 @@ static void on_written(void *arg, struct write_result *res)
 static void begin_write(struct key_write *w)
 {
     w->patch = extents_patch(&w->extents, w->change.rec.size);
-    w->write = (struct write_args){w->change.key, edit, .ctx = w, .exempt = w->opts->exempt};
+    w->write = (struct write_args){.key = w->change.key,
+                                   .edit = edit,
+                                   .ctx = w,
+                                   .as_keys = w->change.kind == CHANGE_DELETE,
+                                   .exempt = w->change.is_exempt,
+                                   .unstamped = w->change.is_unstamped};
     send_write(w);
 }
 
@@ -187,18 +216,15 @@ static int copy_change(struct key_write *w, const struct key_change *c)
     buf_add_span(&w->key, c->key);
     buf_add_span(&w->source, c->saved != NULL ? buf_span(&c->saved->key) : c->link.from);
     buf_add_span(&w->digests, c->digests);
-    w->change = (struct key_change){c->kind,
-                                    buf_span(&w->key),
-                                    w->rec.rec,
-                                    .kept_rdev = c->kept_rdev,
-                                    .required_rdev = c->required_rdev,
-                                    .is_copy = c->is_copy,
-                                    .link = c->link,
-                                    .tag = c->tag,
-                                    .n_bytes = c->n_bytes};
+    w->change = *c;
+    w->change.key = buf_span(&w->key);
+    w->change.rec = w->rec.rec;
+    w->change.digests = (struct span){0};
+    w->change.extents = NULL;
+    w->change.saved = NULL;
     w->change.link.from = c->link.from.len > 0 ? buf_span(&w->source) : c->link.from;
     w->change.link.to = w->change.key;
-    w->change.link.exempt = w->opts->exempt;
+    w->change.link.exempt = c->is_exempt;
     return w->key.err < 0 || w->source.err < 0 || w->digests.err < 0 ? -ENOMEM : rc;
 }
 

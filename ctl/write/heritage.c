@@ -3,7 +3,7 @@
  * it had before the import, or has inherited itself. If its member has an ACL, the archive was made
  * with --acls; its entries then have exactly the ACLs of their members, and inherit nothing.
  */
-#include "ctl/backup/heritage.h"
+#include "ctl/write/heritage.h"
 
 #include <sys/stat.h>
 #include <unistd.h>
@@ -13,6 +13,7 @@
 #include "common/proto/attrs/marker.h"
 #include "common/proto/attrs/rights.h"
 #include "common/proto/keypath.h"
+#include "ctl/archive/member.h"
 
 #define PASSES_NOTHING UINT64_MAX
 #define PARENT_MODE (S_IFDIR | 0755) /* what tar asks for under the usual umask */
@@ -87,25 +88,25 @@ static int create(struct heritage *h, const struct record *dir, uint32_t mode, s
     return rights_of_new_key(&c, out, &h->attrs);
 }
 
-int heritage_apply(struct heritage *h, struct tar_member *m, struct span new_dir)
+int heritage_apply(struct heritage *h, struct span key, struct span new_dir, struct record *rec)
 {
     struct record dir, made = {0};
     uint64_t number;
-    int rc = find_source(h, m->key, new_dir, &dir);
+    int rc = find_source(h, key, new_dir, &dir);
 
-    if (rc == 0 && member_has_acl(&m->rec))
-        return key_is_marker(m->key) ? id_map_set(&h->numbers, id_of(m->key), PASSES_NOTHING) : 0;
-    if (rc == 0 && key_is_marker(m->key) && new_dir.len == 0)
-        return find_number(h, m->key, &number); /* before the member changes its marker */
+    if (rc == 0 && member_has_acl(rec))
+        return key_is_marker(key) ? id_map_set(&h->numbers, id_of(key), PASSES_NOTHING) : 0;
+    if (rc == 0 && key_is_marker(key) && new_dir.len == 0)
+        return find_number(h, key, &number); /* before the member changes its marker */
     if (rc < 0 || dir.mode == 0)
         return rc;
-    rc = create(h, &dir, m->rec.mode, &made);
+    rc = create(h, &dir, rec->mode, &made);
     /* tar creates with the owner's permissions, and calls chmod only if there are others. */
-    if ((m->rec.mode & ALLPERMS & ~S_IRWXU) == 0)
-        m->rec.mode = made.mode;
-    acl_apply_mode(&h->attrs, m->rec.mode);
-    buf_add_span(&h->attrs, m->rec.attrs);
-    m->rec.attrs = buf_span(&h->attrs);
+    if ((rec->mode & ALLPERMS & ~S_IRWXU) == 0)
+        rec->mode = made.mode;
+    acl_apply_mode(&h->attrs, rec->mode);
+    buf_add_span(&h->attrs, rec->attrs);
+    rec->attrs = buf_span(&h->attrs);
     if (rc == -ENOSPC || h->attrs.len > ATTRS_LEN_MAX)
         return err_set(h->keys->err, -E2BIG, "its attributes leave no room for the default ACL");
     return rc < 0 ? rc : h->attrs.err;

@@ -1,5 +1,5 @@
 /* dir_stamps.c - collects changed directories, and writes their markers in rounds. */
-#include "node/routes/dir_stamps.h"
+#include "common/cluster/dir_stamps.h"
 
 #include <errno.h>
 #include <pthread.h>
@@ -47,7 +47,8 @@ struct dir_stamps {
     struct hash_table stamps;
     struct list waiting, going; /* for the next round, and in this one */
     unsigned n_storing;
-    size_t n_notes; /* since the last round began */
+    unsigned n_ending; /* callbacks that will still use this */
+    size_t n_notes;    /* since the last round began */
     size_t memory;
     unsigned n_lost; /* since that was last logged */
 };
@@ -168,7 +169,7 @@ static void finish(struct stamp *s, int err)
         add_locked(d, &d->going, parent, s->changed_ns);
     else if (err == -EBADMSG)
         d->n_lost++;
-    else if (err < 0 && err != -ENOENT && err != -EALREADY)
+    else if (err < 0 && err != -ENOENT && err != -EALREADY && err != -EACCES)
         add_locked(d, &d->waiting, key_of(s), s->changed_ns);
     d->n_storing--;
     arm_locked(d);
@@ -177,12 +178,24 @@ static void finish(struct stamp *s, int err)
     free(s);
 }
 
+static void finish_and_go_on(struct stamp *s, int err)
+{
+    struct dir_stamps *d = s->owner;
+
+    pthread_mutex_lock(&d->lock);
+    d->n_ending++;
+    pthread_mutex_unlock(&d->lock);
+    finish(s, err);
+    store_next(d);
+    pthread_mutex_lock(&d->lock);
+    d->n_ending--;
+    pthread_cond_broadcast(&d->round_ended);
+    pthread_mutex_unlock(&d->lock);
+}
+
 static void on_written(void *arg, struct write_result *res)
 {
-    struct dir_stamps *d = ((struct stamp *)arg)->owner;
-
-    finish(arg, res->err);
-    store_next(d);
+    finish_and_go_on(arg, res->err);
 }
 
 /* The read spares the replicas a promise for each directory that has no marker. */
@@ -195,10 +208,8 @@ static void on_read(void *arg, struct read_result *res)
     s->write = (struct write_args){.key = key_of(s), .edit = edit, .ctx = s, .exempt = true};
     if (err == 0)
         err = cluster_write_async(d->cluster, &s->write, on_written, s);
-    if (err < 0) {
-        finish(s, err);
-        store_next(d);
-    }
+    if (err < 0)
+        finish_and_go_on(s, err);
 }
 
 static struct stamp *take_next(struct dir_stamps *d)
@@ -303,4 +314,24 @@ void dir_stamps_free(struct dir_stamps *d)
     pthread_cond_destroy(&d->round_ended);
     pthread_mutex_destroy(&d->lock);
     free(d);
+}
+
+size_t dir_stamps_store(struct cluster *cluster, struct span dirs)
+{
+    struct dir_stamps *d = dir_stamps_new(cluster, NULL);
+    size_t n_failed;
+
+    if (d == NULL)
+        return 1;
+    d->is_armed = true; /* so there is no second round */
+    for (struct cursor c = cursor_of(dirs); cursor_left(&c) > 0;)
+        add_locked(d, &d->going, cursor_bytes16(&c), now_ns(d));
+    store_next(d);
+    pthread_mutex_lock(&d->lock);
+    while (is_in_round_locked(d) || d->n_ending > 0)
+        pthread_cond_wait(&d->round_ended, &d->lock);
+    n_failed = d->stamps.n + d->n_lost;
+    pthread_mutex_unlock(&d->lock);
+    dir_stamps_free(d);
+    return n_failed;
 }

@@ -1,22 +1,32 @@
 /*
- * key_writes.h - the writes of any restore, many at a time. One thread; calls block, and return 0
- * or -errno with a text in err, which may be that of an earlier change.
+ * key_writes.h - the writes of tree_writer.h, many at a time. One thread; calls block, and
+ * return 0 or -errno with a text in err, which may be that of an earlier change.
  *
  * As in tar, a key replaces a name and never writes through it to the file's other names. It is
- * stored only after the earlier changes of the directories above it.
+ * changed only after the earlier changes of the directories above it.
  */
-#ifndef KVFS_CTL_BACKUP_KEY_WRITES_H
-#define KVFS_CTL_BACKUP_KEY_WRITES_H
+#ifndef KVFS_CTL_WRITE_KEY_WRITES_H
+#define KVFS_CTL_WRITE_KEY_WRITES_H
 
 #include "common/client/cut/cut.h"
 #include "common/cluster/cluster.h"
+#include "ctl/write/listed.h"
 
 enum change_kind {
     CHANGE_CREATE, /* ends with -EEXIST if the key exists */
     CHANGE_REPLACE,
     CHANGE_UPDATE, /* a directory keeps its number, and the attributes that `rec` does not set */
+    /*
+     * As over HTTP: a directory that still has entries keeps its rights, and a file its other
+     * names. Ends with -ENOENT if the key is gone, or DELETION_OVERTAKEN if it is not as `listed`.
+     */
     CHANGE_DELETE,
+    CHANGE_UNMARK, /* deletes a marker with its rights */
 };
+
+struct key_change;
+/* Takes the result of a change, without its value. Returns 0 to go on, or an error. */
+typedef int change_end_fn(void *ctx, const struct key_change *c, int rc);
 
 /* key_writes_add() copies all that this borrows. */
 struct key_change {
@@ -28,10 +38,17 @@ struct key_change {
     uint64_t required_rdev; /* unless 0, it ends with KEY_CHANGED if the key lacks that */
     bool is_copy;           /* of another key, so it drops the attributes that identify that one */
     /* At most one of these gives the value: */
-    struct buf *extents;         /* as in upload.h; it takes them */
-    const struct cut_row *saved; /* a key of a snapshot */
+    struct buf *extents;         /* as in extents.h; it takes them */
+    const struct cut_row *saved; /* a key of a snapshot or cut */
     struct link_args link;       /* with `from`, the key becomes a hard link; `to` is not read */
-    /* For on_end(): */
+    struct listed_state listed;
+    /* These are for the writer to set: */
+    bool is_exempt, is_unstamped; /* as in write_args */
+    bool renews_ctime;            /* instead of taking that of `rec` */
+    bool is_new_name;             /* a result: there was no such key */
+    /* The rest is for on_end(), which may be NULL, and runs on the caller's thread. */
+    change_end_fn *on_end;
+    void *ctx;
     unsigned tag;
     uint64_t n_bytes;
 };
@@ -40,11 +57,8 @@ struct key_change {
 struct key_writes_opts {
     struct cluster *cluster;
     struct err *err;
-    /* Takes the result of a change, without its value. Returns 0 to go on, or an error. */
-    int (*on_end)(void *ctx, const struct key_change *c, int rc);
+    change_end_fn *on_end; /* of all changes; it calls their own */
     void *ctx;
-    bool exempt;       /* as in write_args */
-    bool renews_ctime; /* instead of taking that of `rec` */
 };
 
 struct key_writes;

@@ -1,6 +1,6 @@
-/* markers.h - what both kinds of restore do for directories. Calls block; 0 or -errno. */
-#ifndef KVFS_CTL_BACKUP_MARKERS_H
-#define KVFS_CTL_BACKUP_MARKERS_H
+/* markers.h - tests on the keys of directories. */
+#ifndef KVFS_CTL_WRITE_MARKERS_H
+#define KVFS_CTL_WRITE_MARKERS_H
 
 #include <sys/stat.h>
 
@@ -19,13 +19,7 @@ static inline bool key_is_file(struct span key, uint32_t mode, uint64_t size)
     return size > 0 || !(key_is_marker(key) || S_ISDIR(mode));
 }
 
-/* Sets *out to false also if the directory is beyond the token's prefix. */
+/* Sets *out to false also if the directory is beyond the token's prefix. Blocks. */
 int marker_is_missing(struct cluster *cluster, struct span key, bool *out, struct err *err);
-/*
- * Deletes the keys, each as by buf_bytes16(). A directory that has entries keeps its rights, so
- * this is also how a soft-deleted marker is restored: it is stored before its entries, and deleted
- * after them.
- */
-int markers_delete(struct cluster *cluster, const struct buf *keys, struct err *err);
 
 #endif

@@ -3,12 +3,11 @@
  * are imported into. A backup has the exact rights of its keys, and inherits nothing. One thread.
  * Calls block, and return 0 or -errno.
  */
-#ifndef KVFS_CTL_BACKUP_HERITAGE_H
-#define KVFS_CTL_BACKUP_HERITAGE_H
+#ifndef KVFS_CTL_WRITE_HERITAGE_H
+#define KVFS_CTL_WRITE_HERITAGE_H
 
 #include "ctl/archive/link_table.h"
-#include "ctl/archive/member.h"
-#include "ctl/backup/known_keys.h"
+#include "ctl/write/known_keys.h"
 
 /* The caller sets `keys`, and zeroes the others. */
 struct heritage {
@@ -19,10 +18,10 @@ struct heritage {
 };
 
 /*
- * Gives the member the default ACL of its directory, unless it has an ACL. m->rec.attrs is then
- * valid until the next call. new_dir: as in struct place. Call it before the member is stored.
+ * Gives a member the default ACL of its directory, unless it has an ACL. rec->attrs is then valid
+ * until the next call. new_dir: the outermost directory that it creates. Call it before the store.
  */
-int heritage_apply(struct heritage *h, struct tar_member *m, struct span new_dir);
+int heritage_apply(struct heritage *h, struct span key, struct span new_dir, struct record *rec);
 /*
  * Sets *out to the marker that `mkdir -p` gives this missing directory below new_dir. Its mode is 0
  * if it inherits nothing, and so needs none. Its attrs are valid until the next call.

@@ -1,0 +1,74 @@
+/* databases.c - knows SQLite's names, and marks directories in the known keys. */
+#include "ctl/backup/databases.h"
+
+#include <inttypes.h>
+
+#include "common/base/text.h"
+#include "common/proto/attrs/marker.h"
+#include "common/proto/key_class.h"
+#include "ctl/base/path.h"
+
+#define N_EXAMPLES 5U
+
+struct span database_of_log(struct span key)
+{
+    static const char *const suffixes[] = {"-wal", "-shm", "-journal"};
+
+    for (size_t i = 0; i < sizeof(suffixes) / sizeof(*suffixes); i++) {
+        struct span suffix = span_str(suffixes[i]);
+
+        if (key.len > suffix.len && span_eq(text_from(key, key.len - suffix.len), suffix) &&
+            key.data[key.len - suffix.len - 1] != '/')
+            return span_of(key.data, key.len - suffix.len);
+    }
+    return (struct span){0};
+}
+
+int database_is_other(struct known_keys *keys, struct span database, bool *out)
+{
+    unsigned flags = 0;
+    int rc = known_keys_find(keys, database, &flags);
+
+    *out = (flags & KNOWN_EXISTS) && !(flags & KNOWN_RESTORED) &&
+           !known_keys_is_as_saved(keys, database);
+    return rc;
+}
+
+static int note(struct mixtures *m, struct known_keys *keys, struct span key, unsigned flag)
+{
+    const unsigned both = KNOWN_KEEPS_CHANGED | KNOWN_GETS_FILES;
+    struct span dir = key_parent(key);
+    unsigned flags = known_keys_peek(keys, dir) & both;
+
+    if (key_is_marker(key) || (flags & flag))
+        return 0;
+    if ((flags | flag) == both && m->n++ < N_EXAMPLES)
+        buf_bytes16(&m->examples, path_shown(dir));
+    return m->examples.err < 0 ? m->examples.err : known_keys_change(keys, dir, 0, flag);
+}
+
+int mixtures_note_changed(struct mixtures *m, struct known_keys *keys, struct span key)
+{
+    return note(m, keys, key, KNOWN_KEEPS_CHANGED);
+}
+
+int mixtures_note_added(struct mixtures *m, struct known_keys *keys, struct span key)
+{
+    return note(m, keys, key, KNOWN_GETS_FILES);
+}
+
+void mixtures_print(const struct mixtures *m, void (*print)(const char *fmt, ...))
+{
+    if (m->n == 0)
+        return;
+    print("This puts old files beside changed ones in %" PRIu64 " director%s:", m->n,
+          m->n == 1 ? "y" : "ies");
+    for (struct cursor c = cursor_of(buf_span(&m->examples)); cursor_left(&c) > 0;) {
+        struct span dir = cursor_bytes16(&c);
+
+        print("    %.*s", (int)dir.len, dir.data);
+    }
+    if (m->n > N_EXAMPLES)
+        print("    ...");
+    print("If they belong to a database, roll back its whole directory instead.");
+}
