@@ -31,7 +31,7 @@ struct room_grant {
 
 enum room_outcome { ROOM_USED, ROOM_REFUSED, ROOM_UNUSED };
 
-void room_report(struct room *r, uint64_t n_bytes); /* what the store would still admit */
+void room_report(struct room *r, uint64_t n_bytes); /* of values that the store would still admit */
 /* True if a copy of len bytes may begin; room_release() must then follow. len > 0. */
 bool room_take(struct room *r, uint64_t len, uint64_t now_us, struct room_grant *out);
 /* Ends the grant, and leaves it as {0}, which is allowed too. */

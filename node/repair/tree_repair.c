@@ -1,7 +1,7 @@
 /*
  * tree_repair.c - a depth-first walk with one request in flight. It FETCHes the next index block,
  * or a run of data blocks, from this node, and what that lacks from one peer after another. Data
- * blocks from a peer are STAGEd at once, an index block after its children.
+ * blocks from a peer are STAGEd at once, in their stored form, an index block after its children.
  *
  * The walk goes on past a block that nobody has: other replicas may need the rest.
  */
@@ -10,6 +10,8 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "common/proto/encodings/compressed.h"
 
 #define RUN_MAX (CHUNK_SIZE / BLOCK_LEN_MAX)
 
@@ -102,6 +104,7 @@ static int fetch(struct tree_repair *t, unsigned node, response_fn *on_response)
                         .flags = MSG_RESTORE,
                         .refs = span_of(t->wanted, t->n_wanted * sizeof(t->wanted[0]))};
 
+    m.keeps_compressed = node != t->args.opts->self && replica_compresses(t->args.opts->replica);
     return request(t, node, m, (struct value){0}, on_response);
 }
 
@@ -149,7 +152,7 @@ static int stage(struct tree_repair *t, const struct block *blocks, unsigned n)
     struct buf list = {0};
     int err;
 
-    block_list_encode(&list, blocks, n);
+    block_list_encode_stored(&list, blocks, n);
     m.length = list.len;
     t->res.n_bytes += list.len;
     err = list.err < 0 ? list.err : value_copy(buf_span(&list), &body);
@@ -158,6 +161,13 @@ static int stage(struct tree_repair *t, const struct block *blocks, unsigned n)
     value_fini(&body);
     buf_fini(&list);
     return err;
+}
+
+static bool is_intact(struct block b)
+{
+    uint8_t room[BLOCK_LEN_MAX];
+
+    return block_expand(&b, room) == 0;
 }
 
 /* Moves the intact blocks of a response, which keeps the request's order, from `wanted` to out. */
@@ -169,7 +179,7 @@ static unsigned take_wanted(struct tree_repair *t, struct span encoded, struct b
     unsigned n = 0;
 
     for (unsigned i = 0; i < t->n_wanted; i++) {
-        if (more && block_ref_eq(b.ref, t->wanted[i]) && block_verify(b.ref, b.bytes) == 0) {
+        if (more && block_ref_eq(b.ref, t->wanted[i]) && is_intact(b)) {
             out[n++] = b;
             more = block_list_next(&list, &b);
         } else {

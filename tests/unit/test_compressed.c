@@ -232,6 +232,27 @@ static void a_file_that_holds_a_compressed_block_stays_as_it_is(void **state)
     assert_true(span_eq(copy.bytes, stored[0].bytes));
 }
 
+static void a_plain_list_is_compressed_but_for_its_damaged_blocks(void **state)
+{
+    struct buf encoded = {0};
+    struct block_list list;
+    struct value value;
+    struct block b;
+
+    (void)state;
+    plain_bytes[0][7] ^= 1;
+    stored[0] = plain[0];
+    block_list_encode(&encoded, plain, N_BLOCKS);
+    assert_int_equal(value_copy(buf_span(&encoded), &value), 0);
+    assert_int_equal(block_list_compress(&value), 0);
+    assert_int_equal(block_list_open(value_span(value), &list), 0);
+    assert_true(list.has_compressed && list.n == N_BLOCKS);
+    for (unsigned i = 0; block_list_next(&list, &b); i++)
+        assert_true(block_ref_eq(b.ref, stored[i].ref) && span_eq(b.bytes, stored[i].bytes));
+    value_fini(&value);
+    buf_fini(&encoded);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -242,6 +263,7 @@ int main(void)
         TEST(a_frame_must_yield_exactly_its_block),
         TEST(a_list_may_not_expand_beyond_the_limit),
         TEST(a_file_that_holds_a_compressed_block_stays_as_it_is),
+        TEST(a_plain_list_is_compressed_but_for_its_damaged_blocks),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

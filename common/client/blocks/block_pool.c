@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/client/blocks/stripes.h"
+#include "common/proto/encodings/compressed.h"
 #include "common/proto/encodings/sketch.h"
 
 static void note_missing(struct block_pool *pool, struct block_ref ref, uint64_t offset,
@@ -107,7 +108,9 @@ unsigned block_pool_group(struct block_pool *pool, unsigned n_replicas)
 /* Returns 0, -EBADMSG or -ENOMEM. */
 static int add_verified(struct block_pool *pool, struct block_ref ref, struct value bytes)
 {
-    if (block_verify(ref, value_span(bytes)) == 0) {
+    struct block b = {.ref = ref, .bytes = value_span(bytes)};
+
+    if ((pool->keeps_compressed ? block_verify_stored(&b) : block_verify(ref, b.bytes)) == 0) {
         if (ref.level > 0 && pool->cache != NULL)
             tree_cache_put(pool->cache, ref, value_span(bytes));
         return block_map_add(&pool->held, ref, bytes);

@@ -16,8 +16,9 @@ struct block_pool {
     struct block_ref missing[BLOCK_FETCH_MAX];
     uint32_t stripes[BLOCK_FETCH_MAX]; /* of those */
     unsigned n_missing;
-    uint32_t omitted; /* the parts (sketch.h) that no missing data block needs */
-    bool is_striped;  /* the value is known to have several stripes */
+    uint32_t omitted;      /* the parts (sketch.h) that no missing data block needs */
+    bool is_striped;       /* the value is known to have several stripes */
+    bool keeps_compressed; /* data blocks are held in their stored form (compressed.h) */
 };
 
 /*

@@ -4,6 +4,7 @@
 #include <endian.h>
 #include <errno.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <string.h>
 #include <zstd.h>
 
@@ -198,5 +199,68 @@ int block_list_expand(struct value *list)
     }
     blob_unref(plain);
     buf_fini(&table);
+    return err;
+}
+
+void block_list_encode_stored(struct buf *out, const struct block *blocks, unsigned n)
+{
+    static const uint8_t zeros[BLOCK_LIST_PADDED_TO];
+    bool has_compressed = false;
+    size_t n_zeros = 0;
+
+    for (unsigned i = 0; i < n && !has_compressed; i++)
+        has_compressed = block_is_compressed(&blocks[i]);
+    if (has_compressed)
+        n_zeros = block_list_encode_padded_table(out, blocks, n);
+    else
+        block_list_encode_table(out, blocks, n);
+    for (unsigned i = 0; i < n; i++)
+        buf_add_span(out, blocks[i].bytes);
+    buf_add(out, zeros, n_zeros);
+}
+
+/* `room` is as long as the list. Returns true if some block has shrunk. */
+static bool compress_blocks(struct block_list list, struct block *out, uint8_t *room)
+{
+    bool has_shrunk = false;
+
+    for (struct block *b = out; block_list_next(&list, b); b++) {
+        struct span compressed = {0};
+
+        /* The check of the compressed form would vouch for a damaged block. */
+        if (block_verify(b->ref, b->bytes) == 0)
+            compressed = block_compress(&(struct compressor){0}, b, room);
+        if (compressed.len > 0) {
+            b->bytes = compressed;
+            room += compressed.len;
+            has_shrunk = true;
+        }
+    }
+    return has_shrunk;
+}
+
+int block_list_compress(struct value *list)
+{
+    struct block_list plain;
+    struct buf encoded = {0};
+    struct value compressed = {0};
+    struct block *blocks;
+    int err = 0;
+
+    if (block_list_open(value_span(*list), &plain) < 0 || plain.has_compressed)
+        return 0;
+    blocks = malloc((plain.n + 1) * sizeof(*blocks) + list->len);
+    if (blocks == NULL)
+        return -ENOMEM;
+    if (compress_blocks(plain, blocks, (uint8_t *)(blocks + plain.n + 1))) {
+        block_list_encode_stored(&encoded, blocks, plain.n);
+        err = encoded.err < 0 ? encoded.err : value_copy(buf_span(&encoded), &compressed);
+    }
+    if (compressed.len > 0) {
+        value_fini(list);
+        *list = compressed;
+    }
+    buf_fini(&encoded);
+    free(blocks);
     return err;
 }

@@ -44,5 +44,12 @@ int block_expand(struct block *b, uint8_t *room);
  * blocks are not verified yet. 0; -EBADMSG, also beyond BLOCK_LIST_LEN_MAX; -ENOMEM.
  */
 int block_list_expand(struct value *list);
+/*
+ * Replaces a plain block list by one with the compressed form of each intact block that shrinks.
+ * Leaves any other list. 0 or -ENOMEM.
+ */
+int block_list_compress(struct value *list);
+/* As block_list_encode(), for blocks of either form. */
+void block_list_encode_stored(struct buf *out, const struct block *blocks, unsigned n);
 
 #endif

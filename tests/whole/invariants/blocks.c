@@ -12,6 +12,7 @@
 #include "common/base/minmax.h"
 #include "tests/whole/checks/staging.h"
 #include "tests/whole/invariants/mirror.h"
+#include "tests/whole/report/tally.h"
 
 #define DEFAULT_LEASE_S 60U
 
@@ -27,6 +28,7 @@ struct stored_block {
     struct hash_link link;
     struct block_ref ref;
     struct buf children;
+    bool was_plain, was_compressed; /* on some disk */
     struct block_copy copies[NODES_MAX], images[NODES_MAX];
 };
 
@@ -90,9 +92,21 @@ void observe_block_put(const struct vt_machine *m, const struct block *block)
     (void)block_expand(&plain, room);
     REQUIRE(DURABLE, hash_xxh3(plain.bytes) == cursor_u64(&sum),
             "%s stores a block that does not match its name", m->name);
+    *(block_is_compressed(block) ? &b->was_compressed : &b->was_plain) = true;
     if (block->ref.level > 0 && b->children.len == 0)
         buf_add_span(&b->children, block->bytes);
     set_present(node_on(m), b, true);
+}
+
+void observe_block_copy(const struct vt_machine *m, const struct block *block)
+{
+    const struct stored_block *b = block_named(block->ref);
+
+    if (!b->was_compressed || b->was_plain || block_verify_stored(block) < 0)
+        return;
+    tally_add(TOPIC_WORLD, "compressed blocks that were copied", 1);
+    REQUIRE(SELF_REPAIRING, block_is_compressed(block),
+            "%s gets a plain copy of a block that was only ever stored compressed", m->name);
 }
 
 void observe_block_drop(const struct vt_machine *m, struct block_ref ref)

@@ -19,6 +19,8 @@ void observe_drop(const struct vt_machine *m, struct span key);
 void observe_state(const struct vt_machine *m, const char *name, struct span value);
 
 void observe_block_put(const struct vt_machine *m, const struct block *block);
+/* A node that compresses has been given a copy of another node's block. */
+void observe_block_copy(const struct vt_machine *m, const struct block *block);
 void observe_block_drop(const struct vt_machine *m, struct block_ref ref);
 /* A fault has undone one of those two. */
 void observe_block_undo(const struct vt_machine *m, struct block_ref ref, bool is_present);

@@ -12,6 +12,7 @@
 #include "common/proto/encodings/compressed.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/staging.h"
+#include "tests/whole/invariants/changes.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/sched/replaces.h"
 #include "tests/whole/world.h"
@@ -76,12 +77,26 @@ int __wrap_block_list_expand(struct value *list)
     return __real_block_list_expand(list);
 }
 
+static void observe_copies(const struct replica_request *rq)
+{
+    struct block_list list;
+    struct block b;
+
+    if (rq->m.kind != MSG_STAGE || !(rq->m.flags & (MSG_FROM | MSG_RESTORE)) ||
+        !replica_compresses(rq->r) || block_list_open(request_body(rq), &list) < 0)
+        return;
+    while (block_list_next(&list, &b))
+        observe_block_copy(vt_process()->machine, &b);
+}
+
 REPLACES(staging_store);
 int __wrap_staging_store(struct replica_request *rq, struct block_ref root)
 {
     bool has_compressed = staging_has_compressed(rq), is_pull = rq->m.flags & MSG_FROM;
-    int err = __real_staging_store(rq, root);
+    int err;
 
+    observe_copies(rq);
+    err = __real_staging_store(rq, root);
     tally_add(TOPIC_WORLD, "compressed blocks that were sent", has_compressed && !is_pull);
     tally_add(TOPIC_WORLD, "compressed blocks that were pulled", has_compressed && is_pull);
     tally_add(TOPIC_WORLD, "compressed blocks that were refused", has_compressed && err == -EINVAL);

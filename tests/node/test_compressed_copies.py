@@ -1,0 +1,61 @@
+"""Blocks keep their stored form when nodes copy them, so data that shrinks by half still fits on an equal disk."""
+import pytest
+
+from clusters import elastic
+from clusters.tight import DISK_MIB, TightCluster, half_shrinking
+from features.compression import MIB, saved
+from kvtest import wait_until
+
+pytestmark = pytest.mark.root
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    made = make_cluster(TightCluster)
+    made.start()
+    return made
+
+
+def test_a_replaced_disk_recovers(cluster):
+    values = cluster.load()
+    cluster.stop(2)
+    cluster.check_recovery(2, values)
+
+
+def test_a_new_node_stores_what_the_plan_has_counted(cluster):
+    values = cluster.load()
+    new, = elastic.join(cluster, 4)
+    plan = elastic.run(cluster, "node", "add", "--yes", new)["plan"]
+    assert plan["bytes"] > 0.4 * DISK_MIB * MIB
+    assert cluster.packed(4) == pytest.approx(plan["bytes"], rel=0.1)
+    for key, value in values.items():
+        replicas = cluster.http("GET", f"/replicas/{key}").body.decode()
+        assert (cluster.replica(4, key)[2] == value) == ("node-4" in replicas), key
+
+
+def test_a_node_that_does_not_compress_is_planned_with_plain_sizes(cluster):
+    cluster.load()
+    cluster.start(4, wait=False, extra=["--join", elastic.address(cluster, 4), "--compress", "off"])
+    wait_until(lambda: elastic.status(cluster, 4), 30, "node-4 responds")
+    cluster.fill(4, leaving=150 * MIB)
+    assert "would not fit" in elastic.refusal(cluster, "node", "add", "--yes", f"node-4={elastic.address(cluster, 4)}")
+
+
+def test_damaged_blocks_are_replaced_by_compressed_ones(cluster):
+    value = half_shrinking(16 * MIB)
+    assert cluster.http("PUT", "/kv/file", value).status == 201
+    cluster.wait_same(["file"], 30, "all nodes have it")
+    before = saved(cluster, 1)
+    assert before > 0.4 * len(value)
+    for path in cluster.packs(1):
+        with open(path, "r+b") as pack:
+            pack.write(bytes(min(path.stat().st_size, 100_000)))
+
+    def is_repaired():
+        try:
+            return cluster.replica(1, "file")[2] == value
+        except Exception:  # the node breaks off a response at the damage
+            return False
+
+    wait_until(is_repaired, 60, "node-1 is repaired")
+    assert saved(cluster, 1) >= before
