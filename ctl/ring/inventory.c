@@ -159,33 +159,26 @@ static int place_tree(struct inventory *inv, struct span key, struct block_ref r
     return rc < 0 ? rc : note(inv, l->target, HELD_AFTER, key, ref, n_bytes);
 }
 
-/*
- * Many versions of a file with scattered changes may have counted for more than the nodes have.
- * Trees count with their plain bytes, of which a node that compresses keeps the usual part.
- */
+/* Many versions of a file with scattered changes may have counted for more than the nodes have. */
 static void add_trees(struct inventory *inv)
 {
     const struct survey *s = inv->survey;
-    double counted = 0, flat = 0, stored = 0, saved = 0, factor = 1;
+    double counted = 0, flat = 0, stored = 0, factor = 1;
 
     for (unsigned i = 0; i < s->layout->n_nodes; i++) {
         if (s->reports[i].state == STATE_UP && s->reports[i].bytes > 0) {
             counted += inv->trees[i].before.bytes;
             flat += inv->nodes[i].before.bytes;
             stored += (double)(s->reports[i].bytes + s->reports[i].saved_bytes);
-            saved += (double)s->reports[i].saved_bytes;
         }
     }
     if (inv->n_fetches >= LOW_FETCHES_MAX && stored > flat &&
         flat + counted > SIZES_TOLERANCE * stored)
         factor = (stored - flat) / counted;
     for (unsigned i = 0; i < s->layout->n_nodes; i++) {
-        double kept =
-            s->reports[i].compresses && saved > 0 ? factor * (1 - saved / stored) : factor;
-
-        inv->nodes[i].before.bytes += inv->trees[i].before.bytes * kept;
-        inv->nodes[i].gained.bytes += inv->trees[i].gained.bytes * kept;
-        inv->nodes[i].lost.bytes += inv->trees[i].lost.bytes * kept;
+        inv->nodes[i].before.bytes += inv->trees[i].before.bytes * factor;
+        inv->nodes[i].gained.bytes += inv->trees[i].gained.bytes * factor;
+        inv->nodes[i].lost.bytes += inv->trees[i].lost.bytes * factor;
     }
 }
 

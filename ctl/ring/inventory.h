@@ -1,6 +1,7 @@
 /*
  * inventory.h - what each node stores under the present ring and under the target ring. It counts
- * records of all classes, and a block once for each node, however many values share it.
+ * records of all classes, and a block once for each node, however many values share it. All
+ * sizes are plain.
  */
 #ifndef KVFS_CTL_RING_INVENTORY_H
 #define KVFS_CTL_RING_INVENTORY_H

@@ -10,6 +10,8 @@
 #include "common/base/minmax.h"
 #include "common/base/quantity.h"
 #include "common/cluster/peers.h"
+#include "common/proto/release.h"
+#include "common/proto/version.h"
 
 #define N_SAMPLES 65536u
 #define KEY_OVERHEAD 256u       /* roughly, in a store */
@@ -44,7 +46,8 @@ static struct amount estimate_stored(const struct survey *s)
                 copies += 1.0 / N_SAMPLES;
     for (const struct node_report *r = s->reports; r < s->reports + s->layout->n_nodes; r++)
         if (r->state == STATE_UP && ring_has(ring, (unsigned)(r - s->reports)) && copies > 0)
-            add(&sum, (struct amount){(double)r->keys, (double)r->bytes}, 1 / copies);
+            add(&sum, (struct amount){(double)r->keys, (double)(r->bytes + r->saved_bytes)},
+                1 / copies);
     sum.bytes -= sum.keys * KEY_OVERHEAD; /* space() adds it again */
     return sum;
 }
@@ -65,6 +68,36 @@ static void place_unlisted(struct plan *p)
     }
 }
 
+static double kept_part(uint64_t stored, uint64_t saved)
+{
+    return saved > 0 ? (double)stored / (double)(stored + saved) : 1;
+}
+
+/* Only for 0.11.0: its nodes expand the blocks that they copy. */
+static bool keeps_form(const struct node_report *r)
+{
+    return r->compresses && release_of_version(r->version) >= release_of_version(KVFS_VERSION);
+}
+
+/* Turns plain sizes into stored ones. Blocks keep their form, unless a node does not compress. */
+static void count_as_stored(struct plan *p)
+{
+    const struct survey *s = p->survey;
+    uint64_t stored = 0, saved = 0;
+
+    for (const struct node_report *r = s->reports; r < s->reports + s->layout->n_nodes; r++) {
+        stored += r->compresses ? r->bytes : 0;
+        saved += r->compresses ? r->saved_bytes : 0;
+    }
+    for (unsigned i = 0; i < s->layout->n_nodes; i++) {
+        const struct node_report *r = &s->reports[i];
+
+        p->nodes[i].before.bytes *= kept_part(r->bytes, r->saved_bytes);
+        p->nodes[i].lost.bytes *= kept_part(r->bytes, r->saved_bytes);
+        p->nodes[i].gained.bytes *= keeps_form(r) ? kept_part(stored, saved) : 1;
+    }
+}
+
 int plan_init(struct plan *p, struct cluster *cluster, const struct survey *s, struct err *err)
 {
     int rc;
@@ -75,6 +108,7 @@ int plan_init(struct plan *p, struct cluster *cluster, const struct survey *s, s
     rc = inventory_take(cluster, s, p->nodes, &p->exact, err);
     if (rc == 0 && !p->exact)
         place_unlisted(p);
+    count_as_stored(p);
     for (unsigned i = 0; i < s->layout->n_nodes; i++)
         add(&p->moved, p->nodes[i].gained, 1);
     return rc;
