@@ -49,14 +49,14 @@ static bool may_wait(void *arg, int err, const char *why)
     return true;
 }
 
-static int open_redis(struct backing *b, backing_waits_fn *waits, void *arg, bool *fresh,
-                      struct err *err)
+static int open_redis(struct backing *b, const struct config *cfg, struct waiting waiting,
+                      bool *fresh, struct err *err)
 {
-    struct waiting waiting = {waits, arg};
     struct store_redis_opts opts = {.url = &b->redis,
                                     .dir = b->dir,
                                     .node_id = b->opts->id,
                                     .mode = b->opts->fsync,
+                                    .is_secured = cfg->auth.enabled,
                                     .stopped = process_is_told_to_stop,
                                     .may_wait = may_wait,
                                     .may_wait_arg = &waiting};
@@ -96,8 +96,8 @@ static int open_rocksdb(struct backing *b, bool *fresh, struct err *err)
     return store_rocksdb_compress(b->store, takes_default ? COMPRESSION_ON : o->compression, err);
 }
 
-int backing_open(struct backing *b, const struct options *opts, backing_waits_fn *waits, void *arg,
-                 struct err *err)
+int backing_open(struct backing *b, const struct options *opts, const struct config *cfg,
+                 backing_waits_fn *waits, void *arg, struct err *err)
 {
     bool fresh = false;
     int ret;
@@ -111,7 +111,7 @@ int backing_open(struct backing *b, const struct options *opts, backing_waits_fn
     if (ret == 0)
         spool_set_dir(b->dir);
     if (ret == 0 && opts->store == STORE_KIND_REDIS)
-        ret = open_redis(b, waits, arg, &fresh, err);
+        ret = open_redis(b, cfg, (struct waiting){waits, arg}, &fresh, err);
     else if (ret == 0)
         ret = open_rocksdb(b, &fresh, err);
     b->replaces = opts->store == STORE_KIND_ROCKSDB && set_aside_before(b->dir);
@@ -135,7 +135,7 @@ void backing_fini(struct backing *b)
 
 const char *backing_name(const struct backing *b)
 {
-    return b->redis.host != NULL ? b->redis.shown : b->dir;
+    return b->redis.shown[0] != '\0' ? b->redis.shown : b->dir;
 }
 
 int backing_salvage(struct backing *b, const struct config *cfg, struct err *err)

@@ -28,8 +28,8 @@ typedef void backing_waits_fn(void *arg, const char *why);
  * store is damaged and stays where it is. err says why it failed. Call backing_fini() after a
  * failure, too.
  */
-int backing_open(struct backing *b, const struct options *opts, backing_waits_fn *waits, void *arg,
-                 struct err *err);
+int backing_open(struct backing *b, const struct options *opts, const struct config *cfg,
+                 backing_waits_fn *waits, void *arg, struct err *err);
 void backing_fini(struct backing *b);              /* after the store was closed; {0} is allowed */
 const char *backing_name(const struct backing *b); /* for people: where the data is */
 

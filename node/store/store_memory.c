@@ -803,8 +803,7 @@ static int memory_stats(struct store *s, struct store_stats *out)
     struct memory *m = memory_of(s);
 
     pthread_mutex_lock(&m->lock);
-    out->n_keys = m->n_keys;
-    out->n_bytes = m->n_bytes;
+    *out = (struct store_stats){.n_keys = m->n_keys, .n_bytes = m->n_bytes};
     pthread_mutex_unlock(&m->lock);
     memory_room_measure(out);
     return 0;

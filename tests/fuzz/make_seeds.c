@@ -229,6 +229,7 @@ static const struct {
     TEXT("acl", "\377\1\2\0\0\0\1\0\7\0\0\0\0\0\2\0\6\0\5\0\0\0\4\0\5\0\0\0\0\0"
                 "\20\0\7\0\0\0\0\0\40\0\4\0\0\0\0\0"),
     TEXT("command_line", "\0-id\0a\0--s3=h:1\0--public\0p/\0-t=9\0--store\0redis://u@h:1/0"),
+    TEXT("command_line", "\0-id\0a\0--store\0redis+unix://u@/run/s?db=1"),
     TEXT("command_line", "\0--salvage\0d\0--id=a\0--cache-size=1G\0--upgrade"),
     TEXT("command_line", "\1--json\0watch\0-0\0--settle=1\0p/"),
     TEXT("command_line", "\1--config\0c\0token\0create\0t\0--role\0admin"),

@@ -82,3 +82,27 @@ def test_a_full_disk_refuses_writes_until_deletions_make_room(small_disk, make_c
         assert cluster.http("DELETE", f"/kv/f{i}").status == 204
     wait_until(lambda: cluster.metric(1, "kvfs_store_disk_room_bytes") > 12 * MIB, 60, "the log is rewritten")
     assert put(0) == 201
+
+
+@pytest.mark.root
+def test_periodic_dumps_fit_beside_the_log(small_disk, make_cluster):
+    def is_dumped():
+        return b"rdb_bgsave_in_progress:0" in redis.ask("INFO")
+
+    cluster = make_cluster(RedisCluster, n=1, rf=1, redis_args=["--dir", str(small_disk), "--save", "3600 1"])
+    redis, value = cluster.redis[1], os.urandom(MIB)
+    n_stored = next(i for i in range(48) if cluster.http("PUT", f"/kv/f{i}", value).status != 201)
+    assert n_stored > 8
+    for i in range(1, 4):  # each but the first is written beside the last
+        redis.ask("BGSAVE", "SCHEDULE")
+        wait_until(lambda: is_dumped() and b"rdb_saves:%d" % i in redis.ask("INFO"), 60, "the dump has ended")
+        assert b"rdb_last_bgsave_status:ok" in redis.ask("INFO")
+        assert cluster.http("GET", "/kv/f0").body == value
+        assert cluster.http("DELETE", f"/kv/f{i}").status == 204
+
+
+def test_a_node_on_redis_has_saved_nothing(make_cluster):
+    cluster = make_cluster(RedisCluster, on=[3])
+    put_all(cluster, b"value")
+    own, = (node for node in cluster.http("GET", "/status", node=3).json()["nodes"] if "saved_bytes" in node)
+    assert own["saved_bytes"] == cluster.metric(3, "kvfs_store_saved_bytes") == 0

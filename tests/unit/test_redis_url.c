@@ -50,6 +50,21 @@ static void an_address_is_taken_apart(void **state)
     }
 }
 
+static void a_socket_has_a_path_instead_of_a_host(void **state)
+{
+    struct redis_url u;
+
+    (void)state;
+    assert_int_equal(redis_url_parse("redis+unix:///run/redis@1/sock", &u, NULL), 0);
+    assert_true(u.host == NULL && u.user == NULL && u.db == 0);
+    assert_string_equal(u.path, "/run/redis@1/sock");
+    redis_url_fini(&u);
+    assert_int_equal(redis_url_parse("redis+unix://kv@/run/a@b?db=3", &u, NULL), 0);
+    assert_string_equal(u.user, "kv");
+    assert_string_equal(u.shown, "redis+unix:///run/a@b?db=3");
+    redis_url_fini(&u);
+}
+
 static void what_is_no_address_is_refused_with_the_reason(void **state)
 {
     static const struct {
@@ -72,6 +87,14 @@ static void what_is_no_address_is_refused_with_the_reason(void **state)
         {"redis://k%00v@h/0", "percent"},
         {"redis://@h/0", "user"},
         {"rediss://h/0", "TLS"},
+        {"redis+unix://", "/PATH"},
+        {"redis+unix://redis.sock", "/PATH"},
+        {"redis+unix:///s?password=secret", "/PATH"},
+        {"redis+unix:///s?db=x", "\"x\""},
+        {"redis+unix://kv:secret@/s", "--redis-password-file"},
+        {"redis+unix:///12345678901234567890123456789012345678901234567890"
+         "123456789012345678901234567890123456789012345678901234567",
+         "107 bytes"},
         {"http://h/0", "HOST:PORT"},
     };
 
@@ -150,6 +173,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_address_is_taken_apart),
+        cmocka_unit_test(a_socket_has_a_path_instead_of_a_host),
         cmocka_unit_test(what_is_no_address_is_refused_with_the_reason),
         cmocka_unit_test(the_password_comes_from_a_file_or_else_the_environment),
         cmocka_unit_test(a_user_without_a_password_is_refused),

@@ -538,7 +538,10 @@ static void it_reports_its_size_and_that_it_works(void **state)
         assert_int_equal(f->s->ops->put(f->s, span_of(&i, sizeof(i)), span_str("r"),
                                         (struct span){0}, NULL, false),
                          0);
+    memset(&stats, 0xff, sizeof(stats));
     assert_int_equal(f->s->ops->stats(f->s, &stats), 0);
+    for (size_t i = 0; i < sizeof(stats); i += sizeof(uint64_t)) /* it sets every member */
+        assert_memory_not_equal((uint8_t *)&stats + i, &(uint64_t){UINT64_MAX}, sizeof(uint64_t));
     assert_int_equal(stats.n_keys, 20);
     assert_true(stats.n_bytes >= 20 * (sizeof(unsigned) + 1) && stats.n_bytes < 10000000);
     assert_true(strlen(f->s->ops->kind) > 0);

@@ -19,6 +19,7 @@
 #include "common/base/limits.h"
 #include "common/base/log.h"
 #include "node/store/redis/redis_note.h"
+#include "node/store/redis/redis_privacy.h"
 
 #define LOOK_MS 250 /* between two looks whether another process shows itself */
 #define SHOWS_MS 10000
@@ -37,7 +38,9 @@ struct owner {
 
 struct redis_claim {
     const char *dir, *node_id;
+    const struct redis_url *url;
     enum store_fsync mode;
+    bool is_secured;
     unsigned shows_ms;
     bool (*stopped)(void);
     uint64_t store, life, token;
@@ -463,6 +466,8 @@ int redis_claim_begin(void *arg, struct redis_link *l, uint64_t number, uint64_t
 
     if (ret == 0)
         ret = redis_info_check(&s, c->mode, &c->unverified_told, err);
+    if (ret == 0 && c->is_secured)
+        ret = redis_privacy_check(c->url, &s, err);
     if (ret < 0)
         return ret;
     if (!logs && c->mode != STORE_FSYNC_NEVER)
@@ -546,6 +551,9 @@ int redis_claim_look(struct redis_claim *c, struct redis_link *l, struct err *er
     pthread_mutex_unlock(&c->lock);
     if (redis_disk_note(&c->disk, &s))
         ret = ask_for_rewrite(l, err);
+    /* It may have no connection to spare for this check, which then waits for the next look. */
+    if (ret == 0 && c->is_secured && redis_privacy_check(c->url, &s, err) == -EACCES)
+        ret = -EACCES;
     return ret < 0 ? ret : redis_info_check(&s, c->mode, &told, err);
 }
 
@@ -586,7 +594,9 @@ int redis_claim_new(const struct store_redis_opts *opts, const char *dir, const 
         return err_set(err, -ENOMEM, "no memory");
     c->dir = dir;
     c->node_id = node_id;
+    c->url = opts->url;
     c->mode = opts->mode;
+    c->is_secured = opts->is_secured;
     c->shows_ms = opts->shows_ms != 0 ? opts->shows_ms : SHOWS_MS;
     c->stopped = opts->stopped;
     c->note_fd = -1;

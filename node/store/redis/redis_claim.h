@@ -21,8 +21,8 @@ struct redis_claim;
 
 /*
  * The caller has locked dir, the node's data directory. Borrows dir and node_id. Of opts it uses
- * mode, stopped, and shows_ms: within that time another process would show itself (each probes
- * every 3 s).
+ * url, mode, is_secured, stopped, and shows_ms: within that time another process would show itself
+ * (each probes every 3 s).
  */
 int redis_claim_new(const struct store_redis_opts *opts, const char *dir, const char *node_id,
                     struct redis_claim **out, struct err *err);
@@ -31,7 +31,7 @@ void redis_claim_free(struct redis_claim *c);
 /*
  * begin() of redis_pool.h; arg is a claim. The first call takes the data for this process. -EBUSY:
  * another process uses it, which takes some seconds to find out; -EINVAL: it is another node's
- * data, or Redis is configured to lose data.
+ * data, or Redis is configured to lose data; -EACCES: see redis_privacy_check().
  */
 int redis_claim_begin(void *arg, struct redis_link *l, uint64_t number, uint64_t *seq,
                       char session[REDIS_SESSION_LEN], struct err *err);
@@ -51,7 +51,7 @@ struct redis_memory redis_claim_memory(struct redis_claim *c);
 struct redis_disk *redis_claim_disk(struct redis_claim *c); /* borrowed */
 /*
  * Checks over l whether Redis is still configured as it must be, and notes its memory and disk.
- * -EINVAL, -EROFS: it no longer is; -EAGAIN, -EHOSTDOWN; err says why.
+ * -EINVAL, -EROFS, -EACCES: it no longer is; -EAGAIN, -EHOSTDOWN; err says why.
  */
 int redis_claim_look(struct redis_claim *c, struct redis_link *l, struct err *err);
 

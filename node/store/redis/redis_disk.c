@@ -27,19 +27,32 @@ void redis_disk_fini(struct redis_disk *d)
 }
 
 /*
- * Returns the log's directory, or -1. In a container, that path may be another directory, which
- * then lacks the log. Redis's own directory is often closed to other users.
+ * Returns the directory of Redis's files, or -1. In a container, that path may be another
+ * directory, which then lacks them. Redis's own directory is often closed to other users.
  */
 static int open_dir(const struct redis_info *info)
 {
-    bool may_be_here = info->is_local && info->aof && info->dir[0] == '/';
+    bool may_be_here = info->is_local && (info->aof || info->dumps) && info->dir[0] == '/';
     int fd = may_be_here ? open(info->dir, O_PATH | O_DIRECTORY | O_CLOEXEC) : -1;
     struct stat st;
 
-    if (fd < 0 || fstatat(fd, info->log_name, &st, 0) == 0 || errno == EACCES)
+    if (fd < 0 || fstatat(fd, info->aof ? info->log_name : info->dump_name, &st, 0) == 0 ||
+        errno == EACCES)
         return fd;
     close(fd);
     return -1;
+}
+
+/* Returns by how much the periodic dump may still grow. One that is not in sight counts as empty. */
+static uint64_t dump_growth(int dir_fd, const struct redis_info *info)
+{
+    struct stat st;
+
+    if (!info->dumps)
+        return 0;
+    if (dir_fd < 0 || fstatat(dir_fd, info->dump_name, &st, 0) < 0)
+        return info->memory.used;
+    return info->memory.used - min_u64(info->memory.used, (uint64_t)st.st_size);
 }
 
 /* UINT64_MAX: it is not known. */
@@ -54,20 +67,23 @@ static uint64_t measure_locked(struct redis_disk *d)
     return (uint64_t)st.f_bavail * st.f_frsize;
 }
 
+/* Data is in the log and the dump, and in the one file that Redis writes to replace either. */
 bool redis_disk_note(struct redis_disk *d, const struct redis_info *info)
 {
     uint64_t copy_len = info->memory.used, n_free;
     uint64_t gain = info->log_len - min_u64(info->log_len, copy_len); /* of a rewrite, at least */
     int fd = open_dir(info);
-    bool is_short;
+    uint64_t owed_len = copy_len + dump_growth(fd, info);
+    unsigned n_files = 1U + info->aof + info->dumps;
+    bool is_copying = info->rewriting || info->is_dumping, is_short;
 
     pthread_mutex_lock(&d->lock);
     if (d->fd >= 0)
         close(d->fd);
     d->fd = fd;
     n_free = measure_locked(d);
-    if (!info->rewriting || d->room == 0) /* during one, an unknown part of the copy is on disk */
-        d->room = (n_free - min_u64(n_free, d->reserve + copy_len)) / 2;
+    if (!is_copying || d->room == 0) /* meanwhile, an unknown part of the copy is on disk */
+        d->room = (n_free - min_u64(n_free, d->reserve + owed_len)) / n_files;
     is_short = d->room < gain && n_free > copy_len + LAST_FREE;
     pthread_mutex_unlock(&d->lock);
     return is_short && !info->rewriting && gain > max_u64(copy_len / 4, REWRITE_GAIN_MIN);

@@ -3,7 +3,7 @@
  * write its log, so the node must refuse writes earlier. Any thread; calls block on statvfs().
  *
  * The log shrinks only by a rewrite, which needs room for a second copy of the data. So each new
- * byte counts twice.
+ * byte counts twice, and three times if Redis also keeps periodic dumps.
  */
 #ifndef KVFS_NODE_STORE_REDIS_REDIS_DISK_H
 #define KVFS_NODE_STORE_REDIS_REDIS_DISK_H

@@ -65,6 +65,8 @@ static void take_info(struct redis_info *s, struct span info)
     s->aof_off = span_eq(info_field(info, "aof_enabled"), span_str("0"));
     s->rewriting = info_number(info, "aof_rewrite_in_progress") != 0 ||
                    info_number(info, "aof_rewrite_scheduled") != 0;
+    s->is_dumping = info_number(info, "rdb_bgsave_in_progress") != 0;
+    s->has_no_port = span_eq(info_field(info, "tcp_port"), span_str("0"));
     s->memory = memory_of(info);
     s->log_len = info_number(info, "aof_current_size");
 }
@@ -84,6 +86,10 @@ static void take_config(struct redis_info *s, const struct redis_reply *config)
         if (span_eq(name, span_str("appenddirname")) ||
             (span_eq(name, span_str("appendfilename")) && s->log_name[0] == '\0'))
             redis_copy_text(s->log_name, sizeof(s->log_name), value);
+        if (span_eq(name, span_str("dbfilename")))
+            redis_copy_text(s->dump_name, sizeof(s->dump_name), value);
+        if (span_eq(name, span_str("save")))
+            s->dumps = value.len > 0;
         if (span_eq(name, span_str("appendonly")))
             s->aof = span_eq(value, span_str("yes"));
         if (span_eq(name, span_str("no-appendfsync-on-rewrite")))
@@ -98,7 +104,8 @@ static void take_config(struct redis_info *s, const struct redis_reply *config)
 /* A user without the right to ask (ACL) gets an error; the node then goes by what it does know. */
 int redis_info_ask(struct redis_link *l, struct redis_info *out, struct err *err)
 {
-    static const char *const settings[] = {"*append*", "maxmemory-policy", "dir"};
+    static const char *const settings[] = {"*append*", "maxmemory-policy", "dir", "save",
+                                           "dbfilename"};
     enum { N_SETTINGS = sizeof(settings) / sizeof(settings[0]) };
     struct redis_reply *info = NULL, *configs[N_SETTINGS] = {NULL};
     int ret = redis_link_add_text(l, "INFO", NULL);

@@ -24,9 +24,12 @@ struct redis_info {
     bool rewriting;                  /* its log is being rewritten, or will be soon */
     bool has_config;                 /* else it refuses to report these: */
     bool aof, always, everysec, lax; /* lax: no fsync during a rewrite of its log */
+    bool dumps, is_dumping;          /* it saves snapshots periodically; right now */
     struct redis_memory memory;
     bool is_local;
+    bool has_no_port; /* it is known not to listen on TCP */
     char dir[PATH_MAX], log_name[NAME_MAX + 1]; /* where its log is, on its machine; "": unknown */
+    char dump_name[NAME_MAX + 1];
     uint64_t log_len;
 };
 

@@ -222,25 +222,32 @@ static int greet(struct redis_link *l, const struct redis_url *url, const char *
     return expect_ok(l, n, n - 2, err);
 }
 
+/* The caller closes *out, also after an error. */
+static int connect_to(const struct redis_url *url, struct redis_link **out, struct err *err)
+{
+    struct timeval timeout = timeval_of(REDIS_CONNECT_MS);
+    struct redis_link *l = *out = calloc(1, sizeof(*l));
+
+    if (l != NULL)
+        l->c = url->path != NULL ? redisConnectUnixWithTimeout(url->path, timeout)
+                                 : redisConnectWithTimeout(url->host, url->port, timeout);
+    if (l == NULL || l->c == NULL)
+        return err_set(err, -ENOMEM, "no memory");
+    if (l->c->err != 0 || redisSetTimeout(l->c, timeout) != REDIS_OK)
+        return err_set(err, -EHOSTDOWN, "%s", l->c->errstr);
+    if (url->path == NULL)
+        (void)redisEnableKeepAlive(l->c);
+    return 0;
+}
+
 int redis_link_open(const struct redis_url *url, const char *name, struct redis_link **out,
                     struct err *err)
 {
-    struct redis_link *l = calloc(1, sizeof(*l));
-    int ret = 0;
+    struct redis_link *l;
+    int ret = connect_to(url, &l, err);
 
-    if (l == NULL)
-        return err_set(err, -ENOMEM, "no memory");
-    l->c = redisConnectWithTimeout(url->host, url->port, timeval_of(REDIS_CONNECT_MS));
-    if (l->c == NULL)
-        ret = err_set(err, -ENOMEM, "no memory");
-    else if (l->c->err != 0)
-        ret = err_set(err, -EHOSTDOWN, "%s", l->c->errstr);
-    else if (redisSetTimeout(l->c, timeval_of(REDIS_CONNECT_MS)) != REDIS_OK)
-        ret = err_set(err, -EHOSTDOWN, "%s", l->c->errstr);
-    if (ret == 0) {
-        (void)redisEnableKeepAlive(l->c);
+    if (ret == 0)
         ret = greet(l, url, name, err);
-    }
     if (ret == 0 && redisSetTimeout(l->c, timeval_of(REDIS_ANSWER_MS)) != REDIS_OK)
         ret = err_set(err, -EHOSTDOWN, "%s", l->c->errstr);
     if (ret < 0) {
@@ -249,6 +256,26 @@ int redis_link_open(const struct redis_url *url, const char *name, struct redis_
     }
     *out = l;
     return 0;
+}
+
+/* NOPERM does not count: Redis has admitted the caller, who may have other rights. */
+int redis_link_demands_password(const struct redis_url *url, struct err *err)
+{
+    struct redis_reply *r = NULL;
+    struct redis_link *l;
+    int ret = connect_to(url, &l, err);
+
+    if (ret == 0 && redis_link_add_text(l, "PING", NULL) < 0)
+        ret = err_set(err, -ENOMEM, "no memory");
+    if (ret == 0)
+        ret = redis_link_next(l, &r, err);
+    if (ret == 0 && redis_reply_is_error(r, "NOAUTH"))
+        ret = 1;
+    else if (ret == 0 && redis_reply_is_error(r, "") && !redis_reply_is_error(r, "NOPERM"))
+        ret = redis_reply_errno(r, err);
+    redis_reply_free(r);
+    redis_link_close(l);
+    return ret;
 }
 
 void redis_link_close(struct redis_link *l)
@@ -275,6 +302,8 @@ bool redis_link_is_local(const struct redis_link *l)
 {
     char own[NI_MAXHOST], peer[NI_MAXHOST];
 
+    if (l->c->connection_type == REDIS_CONN_UNIX)
+        return true;
     /* Linux connects to all of 127.0.0.0/8 from 127.0.0.1. */
     return address_of(l->c->fd, false, own) == 0 && address_of(l->c->fd, true, peer) == 0 &&
            (strcmp(own, peer) == 0 || strcmp(own, "127.0.0.1") == 0);

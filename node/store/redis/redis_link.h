@@ -22,6 +22,8 @@ struct redis_reply;
  */
 int redis_link_open(const struct redis_url *url, const char *name, struct redis_link **out,
                     struct err *err);
+/* Tries a connection without one. 1 or 0, or an error as above. */
+int redis_link_demands_password(const struct redis_url *url, struct err *err);
 void redis_link_close(struct redis_link *l); /* NULL is allowed */
 /* Returns whether an idle connection still stands, as far as this machine knows. Never blocks. */
 bool redis_link_alive(const struct redis_link *l);

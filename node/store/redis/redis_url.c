@@ -6,12 +6,16 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/un.h>
 
 #include "common/base/text.h"
 #include "common/proto/keypath.h"
 #include "common/text/saved.h"
 
 #define SCHEME "redis://"
+#define UNIX_SCHEME "redis+unix://"
+#define FORMS "it is " SCHEME "HOST:PORT/DB, or " UNIX_SCHEME "/PATH?db=DB"
+#define SOCKET_PATH_LEN_MAX (sizeof((struct sockaddr_un){0}.sun_path) - 1)
 #define PASSWORD_LEN_MAX 4096u
 
 /* HOST, HOST:PORT, [::1] or [::1]:PORT. */
@@ -67,57 +71,85 @@ static int take_user(char *text, struct redis_url *u, struct err *err)
     return u->user == NULL ? err_set(err, -ENOMEM, "no memory") : 0;
 }
 
-/* Parses what stands behind the scheme, and writes into it. */
-static int take_parts(char *text, struct redis_url *u, struct err *err)
+/* text: empty for the first database. */
+static int take_db(const char *text, struct redis_url *u, struct err *err)
 {
-    char *at = strrchr(text, '@'), *slash;
     uint64_t db = 0;
-    int ret;
 
-    if (at != NULL) {
-        *at = '\0';
-        ret = take_user(text, u, err);
-        if (ret < 0)
-            return ret;
-        text = at + 1;
-    }
-    slash = strchr(text, '/');
-    if (slash != NULL) {
-        *slash++ = '\0';
-        if (slash[0] != '\0' && !text_number(span_str(slash), REDIS_DB_MAX, &db))
-            return err_set(err, -EINVAL, "\"%s\" is no number of a Redis database", slash);
-    }
+    if (text[0] != '\0' && !text_number(span_str(text), REDIS_DB_MAX, &db))
+        return err_set(err, -EINVAL, "\"%s\" is no number of a Redis database", text);
     u->db = (unsigned)db;
-    ret = take_host(text, u);
-    if (ret < 0)
-        return err_set(err, ret, ret == -ENOMEM ? "no memory" : "it is " SCHEME "HOST:PORT/DB");
     return 0;
+}
+
+/* This and the next parse what stands behind the user, and write into it. */
+static int take_tcp(char *text, struct redis_url *u, struct err *err)
+{
+    char *host = strsep(&text, "/");
+    int ret = take_db(text != NULL ? text : "", u, err);
+
+    if (ret < 0)
+        return ret;
+    ret = take_host(host, u);
+    if (ret < 0)
+        return err_set(err, ret, ret == -ENOMEM ? "no memory" : FORMS);
+    (void)snprintf(u->shown, sizeof(u->shown),
+                   strchr(u->host, ':') != NULL ? SCHEME "[%s]:%u/%u" : SCHEME "%s:%u/%u", u->host,
+                   (unsigned)u->port, u->db);
+    return 0;
+}
+
+static int take_socket(char *text, struct redis_url *u, struct err *err)
+{
+    const char *path = strsep(&text, "?");
+
+    if (path[0] != '/' || (text != NULL && strncmp(text, "db=", strlen("db=")) != 0))
+        return err_set(err, -EINVAL, FORMS);
+    if (strlen(path) > SOCKET_PATH_LEN_MAX)
+        return err_set(err, -EINVAL, "a socket's path has at most %zu bytes", SOCKET_PATH_LEN_MAX);
+    if (take_db(text != NULL ? text + strlen("db=") : "", u, err) < 0)
+        return -EINVAL;
+    u->path = strdup(path);
+    (void)snprintf(u->shown, sizeof(u->shown), UNIX_SCHEME "%s?db=%u", path, u->db);
+    return u->path == NULL ? err_set(err, -ENOMEM, "no memory") : 0;
+}
+
+/* Returns the @ that ends the user, or NULL. A socket's path may have others. */
+static char *end_of_user(char *text, bool is_socket)
+{
+    if (!is_socket)
+        return strrchr(text, '@');
+    return text[0] != '/' ? strchr(text, '@') : NULL;
 }
 
 int redis_url_parse(const char *text, struct redis_url *out, struct err *err)
 {
+    bool is_socket = strncmp(text, UNIX_SCHEME, strlen(UNIX_SCHEME)) == 0;
     struct redis_url u = {0};
-    char *copy;
-    int ret;
+    char *copy, *rest, *at;
+    int ret = 0;
 
     if (strncmp(text, "rediss://", 9) == 0)
         return err_set(err, -EINVAL, "Redis over TLS is not supported: put it on this machine");
-    if (strncmp(text, SCHEME, strlen(SCHEME)) != 0)
-        return err_set(err, -EINVAL, "it is " SCHEME "HOST:PORT/DB");
-    copy = strdup(text + strlen(SCHEME));
+    if (!is_socket && strncmp(text, SCHEME, strlen(SCHEME)) != 0)
+        return err_set(err, -EINVAL, FORMS);
+    rest = copy = strdup(text + strlen(is_socket ? UNIX_SCHEME : SCHEME));
     if (copy == NULL)
         return err_set(err, -ENOMEM, "no memory");
-    ret = take_parts(copy, &u, err);
-    free(copy);
-    if (ret < 0) {
-        redis_url_fini(&u);
-        return ret;
+    at = end_of_user(copy, is_socket);
+    if (at != NULL) {
+        *at = '\0';
+        rest = at + 1;
+        ret = take_user(copy, &u, err);
     }
-    (void)snprintf(u.shown, sizeof(u.shown),
-                   strchr(u.host, ':') != NULL ? SCHEME "[%s]:%u/%u" : SCHEME "%s:%u/%u", u.host,
-                   (unsigned)u.port, u.db);
-    *out = u;
-    return 0;
+    if (ret == 0)
+        ret = is_socket ? take_socket(rest, &u, err) : take_tcp(rest, &u, err);
+    free(copy);
+    if (ret < 0)
+        redis_url_fini(&u);
+    else
+        *out = u;
+    return ret;
 }
 
 static int read_line(const char *path, char *line, size_t len, struct err *err)
@@ -174,5 +206,6 @@ void redis_url_fini(struct redis_url *u)
     free(u->password);
     free(u->user);
     free(u->host);
+    free(u->path);
     *u = (struct redis_url){0};
 }

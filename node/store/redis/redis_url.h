@@ -1,4 +1,7 @@
-/* redis_url.h - where a node's Redis is: redis://[USER@]HOST:PORT/DB; and its password. */
+/*
+ * redis_url.h - where a node's Redis is, and its password. The address is
+ * redis://[USER@]HOST:PORT/DB, or redis+unix://[USER@]/PATH?db=DB.
+ */
 #ifndef KVFS_NODE_STORE_REDIS_REDIS_URL_H
 #define KVFS_NODE_STORE_REDIS_REDIS_URL_H
 
@@ -13,15 +16,16 @@
 
 /* Owns its strings; USER is percent-decoded. redis_url_fini() accepts {0}. */
 struct redis_url {
-    char *host, *user; /* user: NULL for Redis's default one */
+    char *host, *path; /* one is NULL; path: of a Unix socket */
+    char *user;        /* NULL for Redis's default one */
     char *password;    /* NULL: none */
     uint16_t port;
     unsigned db;
-    char shown[REDIS_SHOWN_LEN]; /* for people: redis://HOST:PORT/DB, perhaps cut */
+    char shown[REDIS_SHOWN_LEN]; /* for people: without the user, perhaps cut */
 };
 
 /*
- * Parses a URL whose USER@, :PORT and /DB are optional; DB is then 0. -EINVAL: err says why. A
+ * Parses a URL whose user, port and database are optional; DB is then 0. -EINVAL: err says why. A
  * password in it is refused, because all users of a machine can read command lines.
  */
 int redis_url_parse(const char *text, struct redis_url *out, struct err *err);

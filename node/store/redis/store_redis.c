@@ -236,7 +236,7 @@ static int look_at_redis(struct redis *s)
     if (err < 0)
         return err;
     err = redis_claim_look(s->claim, lease.link, &why);
-    refused = err == -EINVAL || err == -EROFS;
+    refused = err == -EINVAL || err == -EROFS || err == -EACCES;
     if (refused)
         redis_pool_doubt(s->pool, lease.number, why.msg);
     redis_pool_give_back(s->pool, &lease, refused ? 0 : err, &why);
@@ -595,6 +595,7 @@ static int redis_stats(struct store *base, struct store_stats *out)
     struct redis *s = redis_of(base);
     struct redis_memory m = redis_claim_memory(s->claim);
 
+    *out = (struct store_stats){0};
     pthread_mutex_lock(&s->lock);
     recount_locked(s);
     out->n_keys = s->n_keys > 0 ? (uint64_t)s->n_keys : 0;

@@ -13,6 +13,7 @@ struct store_redis_opts {
     const char *dir;             /* keeps what must be known of this Redis outside of it */
     const char *node_id;
     enum store_fsync mode;
+    bool is_secured;       /* the cluster requires tokens, so Redis must keep others out too */
     unsigned shows_ms;     /* how long to watch for another process that uses it; 0: 10 s */
     bool (*stopped)(void); /* asked while it waits; true: stop (-ECANCELED). May be NULL */
     /* As in redis_pool_opts. */
@@ -26,7 +27,7 @@ struct store_redis_opts {
  * as may_wait() says.
  *
  * -EBUSY: another kvnode uses it; -EINVAL: it holds another node's data, or does not keep what the
- * mode promises; -EHOSTDOWN; -EACCES. err says what Redis said.
+ * mode promises; -EHOSTDOWN; -EACCES, also if it is open to others. err says why.
  */
 int store_redis_open(const struct store_redis_opts *opts, struct store **out, bool *fresh,
                      bool *distrusted, struct err *err);

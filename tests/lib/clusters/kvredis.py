@@ -12,13 +12,15 @@ REDIS_LIMIT_S = 30
 class Redis:
     """One redis-server, with its data in a directory of the test."""
 
-    def __init__(self, port, path, args=()):
-        self.port, self.path, self.args, self.proc = port, path, list(args), None
-        path.mkdir(exist_ok=True)
+    def __init__(self, port, path, args=(), password=None):
+        self.port, self.path, self.args, self.password, self.proc = port, path, list(args), password, None
+        path.mkdir(mode=0o700, exist_ok=True)
 
     def start(self, *extra):
         command = ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--dir", str(self.path), "--save", "",
                    "--appendonly", "yes", "--appendfsync", "always", "--logfile", str(self.path / "log"), *self.args, *extra]
+        if self.password:
+            command[1:1] = "--requirepass", self.password
         self.proc = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, stdin=subprocess.DEVNULL)
         wait_until(self.answers, REDIS_LIMIT_S, f"the Redis on port {self.port} answers")
 
@@ -32,7 +34,7 @@ class Redis:
         """Sends one command and returns its answer: bytes, a number, None or a list. Raises RedisError, but returns
         b"PONG" if a password is needed: then the server is up."""
         with socket.create_connection(("127.0.0.1", self.port), timeout=10) as s, s.makefile("rb") as f:
-            if password:
+            if password := password or self.password:
                 send(s, ("AUTH", password))
                 read(f)
             send(s, words)
@@ -81,15 +83,18 @@ def read(f):
 
 
 class RedisCluster(Cluster):
-    """Node i keeps its data in a Redis on port base_port + 10 + i. on: the nodes that do so, if not all."""
+    """Node i keeps its data in a Redis on port base_port + 10 + i. on: the nodes that do so, if not all.
+
+    If the cluster has tokens, each Redis has a password."""
 
     def __init__(self, redis_args=(), db=0, on=None, redis_fsync=None, **kw):
         self.redis, self.redis_args, self.db, self.redis_fsync = {}, list(redis_args), db, redis_fsync
         self.start_now = kw.pop("start", True)
         super().__init__(start=False, **kw)
+        password = "redis-password" if "auth" in self.config else None
         try:
             for i in on or self.nodes():
-                self.redis[i] = Redis(self.base_port + 10 + i, self.dir / f"redis-{i}", redis_args)
+                self.redis[i] = Redis(self.base_port + 10 + i, self.dir / f"redis-{i}", redis_args, password)
                 self.redis[i].start()
             if self.start_now:
                 self.start()
@@ -105,6 +110,10 @@ class RedisCluster(Cluster):
         if i in self.redis:
             words[words.index("--store") + 1] = self.store_url(i)
             words[words.index("--fsync") + 1] = self.redis_fsync or self.fsync
+            if self.redis[i].password:
+                (file := self.dir / "redis.password").touch(mode=0o600)
+                file.write_text(self.redis[i].password)
+                words += ["--redis-password-file", str(file)]
         return words
 
     def remove(self):
