@@ -88,8 +88,9 @@ static const struct advice clocks_behind = {
 static const struct advice exposed = {"exposed",
                                       "Turn on TLS and tokens: see docs/operations/security.md."};
 static const struct advice refused_users = {"refused_users", TRANSPORT_PRIVATE_REMEDIES
-                                            ". Then, or to keep them out, restart this node "
-                                            "before any other: see docs/operations/security.md."};
+                                            ". Then restart this node. To keep them out, start "
+                                            "all nodes without --open: see "
+                                            "docs/operations/security.md."};
 static const struct advice shared_host = {"shared_host", SHARED_HOST_ADVICE};
 static const struct advice missed_weight = {"missed_weight", BALANCE_ADVICE};
 static const struct advice mixed_versions = {"mixed_versions",
@@ -267,9 +268,6 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
             r->clock_skew_s > 0 ? "ahead of" : "behind");
     if (r->exposed)
         add(problems, exposed, id, "it listens beyond loopback without authentication");
-    if (r->refused_uids.msg[0] != '\0')
-        add(problems, refused_users, id, "it has no tokens, and has refused uid %s",
-            r->refused_uids.msg);
 }
 
 static void check_tasks(struct buf *problems, const char *id, const struct node_report *r)
@@ -444,6 +442,9 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
         d->may_stop_any &= d->may_stop[i];
         check_state(&problems, l, reports, i);
         check_node(&problems, l->nodes[i].id, &reports[i], now);
+        if (spare_is_refusing(l, reports, i))
+            add(&problems, refused_users, l->nodes[i].id,
+                "it has refused uid %s, whom other nodes would serve", reports[i].refused_uids.msg);
         if (d->available && reports[i].state == STATE_UP) /* or else they fail as a consequence */
             check_tasks(&problems, l->nodes[i].id, &reports[i]);
         check_links(&problems, l, reports, i);

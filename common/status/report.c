@@ -120,7 +120,8 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->keys = has_count ? number(status, "live_keys") : number(self, "keys");
     r->bytes = number(self, "bytes");
     r->compresses = flag(self, "compresses");
-    r->saved_bytes = number(self, "saved_bytes");
+    /* Only for 0.11.0: its other stores report an arbitrary number. */
+    r->saved_bytes = strcmp(r->store, "rocksdb") == 0 ? number(self, "saved_bytes") : 0;
     r->disk_free = number(self, "disk_free");
     r->disk_room = number(self, "disk_room");
     r->disk_total = number(self, "disk_total");
@@ -140,6 +141,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     err_set(&r->obstacle, 0, "%s", text(repair, "move_waits_for"));
     r->clock_skew_s = json_number_value(json_object_get(status, "clock_skew_s"));
     r->exposed = flag(status, "exposed");
+    r->is_private = json_object_get(status, "refused_uids") != NULL;
     read_refused(json_object_get(status, "refused_uids"), &r->refused_uids);
     read_tasks(json_object_get(status, "tasks"), r);
     r->backups = json_dumps(json_object_get(status, "backups"), JSON_COMPACT);

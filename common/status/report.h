@@ -76,6 +76,7 @@ struct node_report {
     time_t certificate_expires; /* 0: it has none */
     double clock_skew_s;        /* ahead of the majority of the nodes */
     bool exposed;
+    bool is_private;         /* it serves only its own user and root */
     struct err refused_uids; /* a list for people; empty: it has refused no user */
     bool displaced;          /* misconfigured, unless the reader accepts that */
     bool waiting;            /* started with --join, and not added yet */

@@ -207,10 +207,20 @@ static bool leaves_quorum(const struct layout *l, const struct node_report *repo
     return any_left;
 }
 
+bool spare_is_refusing(const struct layout *l, const struct node_report *reports, unsigned node)
+{
+    if (!report_has_details(&reports[node]) || reports[node].refused_uids.msg[0] == '\0')
+        return false;
+    for (unsigned i = 0; i < l->n_nodes; i++)
+        if (report_has_details(&reports[i]) && !reports[i].is_private)
+            return true;
+    return false;
+}
+
 bool spare_find_refusing(const struct layout *l, const struct node_report *reports, unsigned *node)
 {
     for (unsigned i = 0; i < l->n_nodes; i++) {
-        if (report_has_details(&reports[i]) && reports[i].refused_uids.msg[0] != '\0') {
+        if (spare_is_refusing(l, reports, i)) {
             *node = i;
             return true;
         }
@@ -226,7 +236,8 @@ int spare_find(const struct layout *l, const struct node_report *reports, bool *
     if (voting == NULL)
         return -ENOMEM;
     for (unsigned i = 0; i < l->n_nodes; i++)
-        may_stop[i] = !is_halted && leaves_quorum(l, reports, i, voting);
+        may_stop[i] = (!is_halted || spare_is_refusing(l, reports, i)) &&
+                      leaves_quorum(l, reports, i, voting);
     free(voting);
     check_copies(&(struct trial){reports, l->ring, true}, may_stop);
     check_copies(&(struct trial){reports, l->next, false}, may_stop);

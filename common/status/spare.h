@@ -9,7 +9,12 @@
 
 /* Fills may_stop, by node number. 0 or -ENOMEM. */
 int spare_find(const struct layout *l, const struct node_report *reports, bool *may_stop);
-/* Finds a node that has refused a user, for whom it is as good as down. False: there is none. */
+/*
+ * True if the node has refused a user whom another node would serve. For that user it is as good as
+ * down. Where all nodes refuse alike, nobody has a quorum to lose.
+ */
+bool spare_is_refusing(const struct layout *l, const struct node_report *reports, unsigned node);
+/* Finds such a node. False: there is none. */
 bool spare_find_refusing(const struct layout *l, const struct node_report *reports, unsigned *node);
 /* Finds two nodes that are up, but not known to hold the same. False: there are none. */
 bool spare_find_unequal(const struct layout *l, const struct node_report *reports,
