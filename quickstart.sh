@@ -1,6 +1,7 @@
 #!/bin/bash
 # quickstart.sh - builds kvfs, starts the nodes of cluster.json with their data in ./data, and mounts ./mnt.
 #   The first node also serves S3, 1000 ports above its own. Without FUSE, it starts only the nodes.
+#   In a sandbox that hides which user connects, the cluster requires a token.
 # quickstart.sh join ID HOST:PORT - starts one more node, which waits for `kvctl node add`.
 # quickstart.sh kill ID - ends a node with SIGKILL, as in a crash.
 # quickstart.sh stop - unmounts and stops all of it; the data stays.
@@ -8,6 +9,8 @@ set -eu
 cd "$(dirname "$(realpath "$0")")"
 top=$PWD
 limit=30 # seconds that starting or stopping one process may take
+config=cluster.json
+[ ! -e data/admin.token ] || config=data/cluster.json
 
 # The ids of cluster.json and of the nodes that joined. (kvnode checks the file; this only has to find the names.)
 node_ids() {
@@ -67,6 +70,20 @@ kill_node() {
     echo "$1 was killed"
 }
 
+# Writes data/cluster.json, which is cluster.json with tokens, and uses it from now on.
+require_tokens() {
+    local name auth
+    for name in node admin; do
+        [ -s data/$name.token ] || (umask 077; od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >data/$name.token)
+    done
+    (umask 077; echo "Authorization: Bearer $(<data/admin.token)" >data/header)
+    auth="\"admin_sha256\": \"$(sha256sum <data/admin.token | cut -d' ' -f1)\""
+    auth+=', "node_token_file": "node.token", "token_file": "admin.token"'
+    sed "0,/{/s//{\"auth\": {$auth},/" cluster.json >data/cluster.json
+    config=data/cluster.json
+}
+has_tokens() { [ $config != cluster.json ]; }
+
 # If a node fails, those in `started` stop too, since they would not notice a corrected cluster.json.
 started=()
 start_node() {
@@ -79,7 +96,7 @@ start_node() {
         return
     fi
     : >"$log"
-    setsid "$top/build/node/kvnode" --config cluster.json --id "$id" --data "data/$id" ${join:+--join "$join"} \
+    setsid "$top/build/node/kvnode" --config $config --id "$id" --data "data/$id" ${join:+--join "$join"} \
         ${s3:+--s3 "$s3"} >>"$log" 2>&1 </dev/null &
     pid=$!
     started+=("$id")
@@ -87,6 +104,12 @@ start_node() {
     exec 3< <(exec tail -n +1 --pid=$pid -s 0.1 -f "$log")
     local follower=$!
     if ! timeout $limit grep -q -m1 ' listening ' <&3; then
+        if ! has_tokens && [ -z "$join" ] && grep -q "cannot tell its clients' users" "$log"; then
+            echo "This sandbox hides which user connects to a node, so the cluster will require a token."
+            require_tokens
+            start_node "$id"
+            return
+        fi
         echo "$id did not start:" >&2
         tail -n 5 "$log" >&2
         stop_nodes "${started[@]}"
@@ -140,7 +163,7 @@ mount_cluster() {
     if mountpoint -q mnt; then
         echo "mnt is already mounted"
     else
-        mkdir -p mnt && "$top/build/fs/kvfs" "$top/cluster.json" "$top/mnt" && echo "mnt is mounted"
+        mkdir -p mnt && "$top/build/fs/kvfs" "$top/$config" "$top/mnt" && echo "mnt is mounted"
     fi
 }
 
@@ -158,7 +181,28 @@ S3 endpoint: http://$(s3_addr), with any key (see docs/guide/s3.md)
 END
 }
 
+end_with_tokens() {
+    cat <<END
+
+Status page: http://$(first_node addr)/, with the token in data/admin.token
+S3 endpoint: http://$(s3_addr)
+
+$1
+Each request needs the token. So give curl and kvctl these options, also in the tutorial:
+    echo hello | curl -sH @data/header -T - $(first_node addr)/kv/greeting
+    curl -sH @data/header $(each_node addr | head -n 2 | tail -n 1)/kv/greeting
+Create keys for S3:
+    build/ctl/kvctl --config $config token create s3 --s3
+Stop the nodes:
+    ./quickstart.sh stop
+END
+}
+
 end_with_mount() {
+    if has_tokens; then
+        end_with_tokens "The files are in mnt."
+        return
+    fi
     print_addresses
     cat <<END
 Try these, or follow docs/guide/tutorial.md:
@@ -172,6 +216,10 @@ END
 
 end_without_mount() {
     remove_mount_point
+    if has_tokens; then
+        end_with_tokens "$1"$'\n\nNothing is mounted, but the nodes are running.'
+        return
+    fi
     print_addresses
     cat <<END
 $1
@@ -195,6 +243,7 @@ start() {
     build
     drop_dead_mount
     mkdir -p data
+    ! has_tokens || require_tokens # cluster.json may have changed
     for id in $(node_ids); do
         start_node "$id"
     done

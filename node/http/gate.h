@@ -1,6 +1,7 @@
 /*
  * gate.h - keeps a node without tokens *private*: it serves only its own user and root, over
- * loopback. Their browsers connect as them too, so it also refuses what other sites ask for.
+ * loopback. Their browsers connect as them too, so it also refuses what other sites ask for, and
+ * what a proxy passes on.
  *
  * Any thread; nothing here blocks.
  */
@@ -12,7 +13,7 @@
 
 struct gate;
 
-/* Where the kernel does not name a socket's owner, logs that, and admits all of loopback. */
+/* -ENOSYS: this process cannot tell its clients' users. err has the cause and the remedies. */
 int gate_open(struct gate **out, struct err *err);
 void gate_close(struct gate *g); /* accepts NULL */
 

@@ -164,10 +164,6 @@ int socket_owners_find(struct socket_owners *o, int fd, uid_t *out)
         return -errno;
     if (!socket_address_is_loopback(&client.any))
         return -EREMOTE;
-    if (o == NULL) {
-        *out = geteuid();
-        return 0;
-    }
     err = query(o, &client, &server, &found);
     if (err < 0)
         return err == -ENOENT ? -ENOTCONN : err;

@@ -18,7 +18,7 @@ void socket_owners_close(struct socket_owners *o); /* accepts NULL */
 
 /*
  * fd is an accepted TCP connection. -EREMOTE: it has not come over loopback. -ENOTCONN: the client
- * has closed it, so nobody owns that end. If o is NULL, a client on loopback counts as this user.
+ * has closed it, so nobody owns that end.
  */
 int socket_owners_find(struct socket_owners *o, int fd, uid_t *out);
 

@@ -11,6 +11,7 @@ import tempfile
 import pytest
 
 import platforms
+from host.sandbox import WITHOUT_SOCK_DIAG
 from host.users import ALICE, as_file_user
 from kvtest import KVNODE, ROOT, need_fuse, request
 from ports import free_ports
@@ -115,6 +116,20 @@ def test_the_quick_start_starts_and_stops_after_a_taken_port_is_changed(checkout
         output = checkout.shell(f"sed -i s/{taken}/{free}/ cluster.json; ./quickstart.sh")
     assert f"curl localhost:{free}/kv/greeting" in output
     assert checkout.shell("./quickstart.sh stop").count("has stopped") == 3
+
+
+@pytest.mark.root
+def test_in_a_sandbox_the_quick_start_requires_a_token(checkout, monkeypatch):
+    monkeypatch.delenv("KVNODE_OPEN", raising=False)
+    checkout.prefix = WITHOUT_SOCK_DIAG
+    output = checkout.shell("./quickstart.sh")
+    assert "will require a token" in output and "mnt is mounted" in output
+    assert request(checkout.base + 2, "GET", "/kv").status == 401
+    for name in "admin.token", "node.token", "header":
+        assert (checkout.path / "data" / name).stat().st_mode & 0o077 == 0
+    printed = checkout.shell("\n".join(re.findall(r"^    (.*)", output, re.M)))
+    assert "hello\n" in printed and printed.count("has stopped") == 3
+    assert checkout.shell("./quickstart.sh >/dev/null; cat mnt/greeting") == "hello\n"
 
 
 def check_ending_without_mount(checkout, output):

@@ -1,13 +1,9 @@
 """test_private.py - a cluster without tokens serves only its own user, on every port of its nodes and gateways."""
 import contextlib
-import ctypes
-import errno
 import json
 import os
-import platform
 import shutil
 import socket
-import struct
 import subprocess
 
 import pytest
@@ -18,10 +14,11 @@ from clusters.named import NamedCluster
 from clusters.s3 import OpenS3, fails
 from clusters.tokens import TokenCluster, bearer
 from host.install_target import OWN_NETWORK
+from host.sandbox import WITHOUT_SOCK_DIAG
 from host.users import ALICE, BOB, ROOT, as_file_user
 
 GATEWAY = 9
-SYS_SOCKET = {"x86_64": 41, "aarch64": 198}
+NOBODY = 65534
 
 
 class Private(OpenS3):
@@ -181,25 +178,35 @@ def test_each_refused_user_is_logged_once(cluster):
     assert (refused_uids(cluster), refused_uids(cluster, 2)) == ([ALICE, BOB], [])
 
 
+def status(cluster, code):
+    return json.loads(kvctl(cluster, "--json", "status", code=code).stdout)
+
+
+@pytest.mark.root
+def test_a_user_whom_all_nodes_refuse_is_no_problem(cluster):
+    for i in 1, 2:
+        assert is_refused(send(ALICE, cluster.port(i), "GET", "/metrics"))
+    soon(lambda: status(cluster, 0)["may_stop_any"], True)
+
+
 @pytest.mark.root
 def test_a_refused_user_halts_a_rolling_restart(cluster):
-    def status(code):
-        return json.loads(kvctl(cluster, "--json", "status", code=code).stdout)
-
-    soon(lambda: status(0)["may_stop_any"], True)
+    cluster.stop(1)
+    cluster.start(1, extra=["--open"])
+    soon(lambda: status(cluster, 0)["may_stop_any"], True)
     for uid in ALICE, BOB:
         assert is_refused(send(uid, cluster.port(2), "GET", "/kv/box/key"))
-    halted = status(5)
+    halted = status(cluster, 5)
     problem, = halted["problems"]
     assert (problem["kind"], problem["node"]) == ("refused_users", "node-2")
     assert f"uid {ALICE}, {BOB}" in problem["cause"] and names_remedies(problem["next_step"])
-    assert not halted["may_stop_any"] and not any(node["may_stop"] for node in halted["nodes"])
+    assert not halted["may_stop_any"] and [node["may_stop"] for node in halted["nodes"]] == [False, True, False]
     assert b"Do not stop another node: node-2 refuses users" in kvctl(cluster, "status", code=5).stdout
 
     cluster.stop(2)
     cluster.start(2, extra=["--open"])
     assert send(ALICE, cluster.port(2), "GET", "/kv/box/key").body == b"secret"
-    soon(lambda: status(0)["may_stop_any"], True)
+    soon(lambda: status(cluster, 0)["may_stop_any"], True)
 
 
 @pytest.mark.root
@@ -214,25 +221,35 @@ def test_kvctl_and_a_mount_say_why_they_are_refused(cluster):
 
 
 @pytest.mark.root
-def test_a_sandbox_that_hides_the_user_admits_all_of_loopback(make_cluster):
-    def forbid_sock_diag():
-        """A seccomp filter that fails socket(AF_NETLINK, ..., NETLINK_SOCK_DIAG), as gVisor does."""
-        load, jump_if, give = 0x20, 0x15, 0x06
-        steps = [(load, 0, 0, 0), (jump_if, 0, 5, SYS_SOCKET[platform.machine()]),
-                 (load, 0, 0, 16), (jump_if, 0, 3, socket.AF_NETLINK), (load, 0, 0, 32), (jump_if, 0, 1, 4),
-                 (give, 0, 0, 0x50000 | errno.EPROTONOSUPPORT), (give, 0, 0, 0x7fff0000)]
-        code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
-        assert ctypes.CDLL(None).prctl(22, 2, struct.pack("HP", len(steps), ctypes.addressof(code))) == 0
-
-    cluster = make_cluster(Private, n=1, rf=1, store="memory", start=False)
+@pytest.mark.parametrize("sandbox, cause", [(WITHOUT_SOCK_DIAG, "does not name a socket's owner"),
+                                            (["unshare", f"--map-user={NOBODY}"], "unmapped users"),
+                                            (["unshare", "--user"], "unmapped users")],
+                         ids=["seccomp", "nobody", "unmapped"])
+def test_a_node_that_cannot_tell_the_users_starts_only_if_it_is_open(make_cluster, sandbox, cause):
+    cluster = make_cluster(n=1, rf=1, start=False)
+    for command in cluster.command(1), [KVNODE, "--config", cluster.config_path, "--gateway", "localhost:1"]:
+        done = subprocess.run([*sandbox, *command], capture_output=True, text=True, timeout=60, check=False)
+        assert done.returncode == 1 and cause in done.stderr and names_remedies(done.stderr), done
+    assert not cluster.data_dir(1).exists()
     with open(cluster.log_path(1), "wb") as log:
-        cluster.procs[1] = subprocess.Popen(cluster.command(1), stderr=log, preexec_fn=forbid_sock_diag)
+        cluster.procs[1] = subprocess.Popen([*sandbox, *cluster.command(1, ["--open"])], stderr=log)
     cluster.wait_ready(1)
-    cluster.fill()
-    assert send(ALICE, cluster.port(1), "GET", "/kv/box/key").body == b"secret"
-    assert send(ALICE, cluster.s3_port(1), "GET", "/box/key").body == b"secret"
-    assert b" 403 " in get_for_host(cluster.port(1), "/kv/box/key", "site.example")
-    assert cluster.log(1).count(" users-unknown ") == 1
+
+
+@pytest.mark.root
+def test_nobody_is_a_user_like_any_other_where_all_are_mapped(make_cluster):
+    cluster = make_cluster(Private, n=1, rf=1, store="memory", start=False)
+    cluster.uid = NOBODY
+    cluster.start()
+    assert [send(uid, cluster.port(1), "GET", "/kv").status for uid in (NOBODY, ALICE)] == [200, 403]
+
+
+def test_a_request_from_a_proxy_is_refused(urls):
+    for port, path in urls:
+        for name, value in ("X-Forwarded-For", "192.0.2.1"), ("forwarded", "for=192.0.2.1"), ("Via", "1.1 proxy"):
+            assert is_refused(request(port, "GET", path, headers={name: value}))
+            assert is_refused(request(port, "DELETE", path, headers={name: value}))
+        assert request(port, "GET", path).body == b"secret"
 
 
 # --- other sites ---
@@ -320,6 +337,7 @@ def test_an_open_node_serves_everyone(make_cluster, monkeypatch, how):
     cluster.start()
     assert send(ALICE, cluster.port(1), "PUT", "/kv/key", b"shared").status == 201
     assert get_for_host(cluster.port(1), "/kv/key", "proxy.example").endswith(b"shared")
+    assert cluster.http("GET", "/kv/key", headers={"X-Forwarded-For": "192.0.2.1"}).body == b"shared"
 
 
 @pytest.mark.root
