@@ -21,6 +21,11 @@
 #define N_OPTIONS_MAX 24U
 #define LOCK_PAUSE_MS 10000U
 #define LOCK_TRIES 360U /* restic gives up the lock of a dead machine after half an hour */
+/* Of restic's own variables: those for reaching and opening a repository, and for speed. */
+#define KEPT_VARIABLES                                                                             \
+    "RESTIC_REPOSITORY,RESTIC_PASSWORD*,RESTIC_KEY_HINT,RESTIC_CACERT,RESTIC_TLS_*,RESTIC_REST_*," \
+    "RESTIC_AWS_*,RESTIC_FEATURES,RESTIC_CACHE_DIR,RESTIC_COMPRESSION,RESTIC_PACK_SIZE,"           \
+    "RESTIC_READ_CONCURRENCY"
 
 /* --- arguments --- */
 
@@ -110,10 +115,29 @@ static int set_password(struct repository *r, const char *file, struct err *err)
     return rc < 0 ? err_wrap(err, rc, "cannot read the password") : 0;
 }
 
+/* Others, such as RESTIC_HOST, change what restic selects or records, and releases add more. */
+static int drop_variables(void)
+{
+    for (char **at = environ; *at != NULL;) {
+        size_t len = strcspn(*at, "=");
+        char *name = strndup(*at, len);
+
+        if (name == NULL)
+            return -ENOMEM;
+        if ((*at)[len] == '=' && text_lists("RESTIC_*", ',', name) &&
+            !text_lists(KEPT_VARIABLES, ',', name) && unsetenv(name) == 0)
+            at = environ;
+        else
+            at++;
+        free(name);
+    }
+    return 0;
+}
+
 int repository_set_access(struct repository *r, const char *password_file, const char *options,
                           struct err *err)
 {
-    if (options != NULL && (r->options = strdup(options)) == NULL)
+    if (drop_variables() < 0 || (options != NULL && (r->options = strdup(options)) == NULL))
         return -ENOMEM;
     command_line_add(&r->restic, "restic", NULL);
     for (char *rest = r->options, *word; (word = strsep(&rest, " ")) != NULL;) {

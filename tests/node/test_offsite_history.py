@@ -1,6 +1,7 @@
 """What `kvctl offsite` removes from a repository and from the cluster, and by whose choice."""
 import os
 import random
+import shutil
 import subprocess
 
 import pytest
@@ -33,6 +34,23 @@ def test_a_run_follows_the_recorded_rule_and_says_what_it_removes(cluster, repos
     assert repository.json(cluster, "enable", "--keep=last=5")["keep"] == "last=5"
     assert f"Removed the backup {ids[0][:8]}" in repository.offsite(cluster, "run").stdout
     assert repository.ids()[:-1] == ids[1:]
+
+
+def test_only_the_variables_for_access_and_speed_reach_restic(cluster, repository):
+    (programs := repository.work / "bin").mkdir()
+    seen = repository.work / "seen"
+    (programs / "restic").write_text(f'#!/bin/sh\nenv >>{seen}\nexec {shutil.which("restic")} "$@"\n')
+    (programs / "restic").chmod(0o755)
+    variables = {"PATH": f"{programs}:{os.environ['PATH']}", "RESTIC_HOST": "laptop", "RESTIC_IGNORE_CTIME": "true",
+                 "RESTIC_OF_A_LATER_RELEASE": "1", "RESTIC_COMPRESSION": "off", "RESTIC_REST_USERNAME": "ada"}
+    put(cluster, {"team/a": b"a"})
+    repository.offsite(cluster, "enable", "--no-timer", **variables)
+    night, = nights(cluster, repository, 1)
+    repository.offsite(cluster, "restore", "--path=team", "--into=back", f"--backup={night}", **variables)
+    repository.offsite(cluster, "run", **variables)
+    assert cluster.http("GET", "/kv/back/team/a").body == b"a"
+    assert {line.partition("=")[0] for line in seen.read_text().splitlines() if line.startswith("RESTIC_")} == {
+        "RESTIC_REPOSITORY", "RESTIC_PASSWORD_FILE", "RESTIC_CACHE_DIR", "RESTIC_COMPRESSION", "RESTIC_REST_USERNAME"}
 
 
 def test_enable_changes_only_the_options_that_it_names(cluster, repository):
