@@ -476,7 +476,7 @@ static int make_layout(struct config *c, struct err *err)
 static int get_top(json_t *top, struct config *c, struct err *err)
 {
     uint64_t replication_factor = 0, virtual_nodes = VIRTUAL_NODES_DEFAULT, size_max = 0;
-    bool mix = false, is_space = false;
+    bool mix = false, is_literal = false;
     int e;
 
     e = check_fields("", top, top_fields, N_ELEMENTS(top_fields), err);
@@ -491,9 +491,8 @@ static int get_top(json_t *top, struct config *c, struct err *err)
     if (e == 0)
         e = get_choice(top, "hash", "fnv1a", "fnv1a-mix", &mix, err);
     if (e == 0)
-        e = get_choice(top, "query_plus", "literal", "space", &is_space, err);
-    if (json_object_get(top, "query_plus") != NULL)
-        c->query_plus = is_space ? PLUS_SPACE : PLUS_LITERAL;
+        e = get_choice(top, "query_plus", "space", "literal", &is_literal, err);
+    c->query_plus = is_literal ? PLUS_LITERAL : PLUS_SPACE;
     if (e == 0)
         e = get_integer(top, "max_value_size", 1, VALUE_SIZE_LIMIT, &size_max, err);
     if (e == 0)

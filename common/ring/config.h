@@ -39,7 +39,7 @@ struct config_auth {
 };
 
 /* What a bare '+' in the query of an HTTP request means. */
-enum query_plus { PLUS_REFUSED, PLUS_LITERAL, PLUS_SPACE };
+enum query_plus { PLUS_SPACE, PLUS_LITERAL };
 
 /*
  * Immutable after config_load(). Nodes are sorted by id; their index here is their number in epoch

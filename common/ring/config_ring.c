@@ -110,8 +110,7 @@ void config_json(const struct config *c, const struct layout *l, struct buf *out
     json_begin(&j, '{');
     add_layout(&j, l, l->cluster != 0 ? l->cluster : c->cluster_id);
     field_number(&j, "max_value_size", c->max_value_size);
-    if (c->query_plus != PLUS_REFUSED)
-        field_text(&j, "query_plus", c->query_plus == PLUS_SPACE ? "space" : "literal");
+    field_text(&j, "query_plus", c->query_plus == PLUS_SPACE ? "space" : "literal");
     json_end(&j, '}');
     buf_u8(out, '\n');
 }

@@ -11,14 +11,14 @@
 
 struct query_param query_base64(const char *name)
 {
-    return (struct query_param){name, .max = (KEY_LEN_MAX + 2) / 3 * 4, .plus = PLUS_LITERAL};
+    return (struct query_param){name, .max = (KEY_LEN_MAX + 2) / 3 * 4, .is_base64 = true};
 }
 
-static int decode_value(struct query_param *p, struct span text)
+static int decode_value(struct query_param *p, struct span text, enum query_plus plus)
 {
     int err = url_decode(&p->value, text, p->max != 0 ? p->max : KEY_LEN_MAX);
 
-    if (err != 0 || p->plus != PLUS_SPACE)
+    if (err != 0 || plus == PLUS_LITERAL || p->is_base64)
         return err;
     /* Only a raw '+' is a space, not one that was decoded from %2B. */
     for (size_t from = 0, to = 0; from < text.len; to++) {
@@ -29,8 +29,8 @@ static int decode_value(struct query_param *p, struct span text)
     return 0;
 }
 
-static int parse_one(struct span name, struct span value, struct query_param *params, unsigned n,
-                     struct err *err)
+static int parse_one(struct span name, struct span value, enum query_plus plus,
+                     struct query_param *params, unsigned n, struct err *err)
 {
     for (unsigned i = 0; i < n; i++) {
         struct query_param *p = &params[i];
@@ -41,12 +41,7 @@ static int parse_one(struct span name, struct span value, struct query_param *pa
         if (p->given)
             return err_set(err, -EINVAL, "query parameter %s is given twice", p->name);
         p->given = true;
-        if (p->plus == PLUS_REFUSED && value.len > 0 && memchr(value.data, '+', value.len) != NULL)
-            return err_set(err, -EINVAL,
-                           "the '+' in query parameter %s is ambiguous: send a space as %%20 and a "
-                           "plus as %%2B, or set \"query_plus\" in cluster.json",
-                           p->name);
-        r = decode_value(p, value);
+        r = decode_value(p, value, plus);
         if (r == -ENAMETOOLONG)
             return err_set(err, r, "query parameter %s is too long", p->name);
         if (r == -ENOMEM)
@@ -59,7 +54,8 @@ static int parse_one(struct span name, struct span value, struct query_param *pa
                    (int)(name.len < 64 ? name.len : 64), (const char *)name.data);
 }
 
-int query_parse(struct span query, struct query_param *params, unsigned n, struct err *err)
+int query_parse(struct span query, enum query_plus plus, struct query_param *params, unsigned n,
+                struct err *err)
 {
     while (query.len > 0) {
         struct span value = text_until(&query, '&');
@@ -68,7 +64,7 @@ int query_parse(struct span query, struct query_param *params, unsigned n, struc
 
         if (name.len == 0 && value.len == 0)
             continue;
-        r = parse_one(name, value, params, n, err);
+        r = parse_one(name, value, plus, params, n, err);
         if (r != 0)
             return r;
     }

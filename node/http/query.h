@@ -11,7 +11,7 @@
 struct query_param {
     const char *name;
     size_t max; /* of the decoded value; 0: KEY_LEN_MAX */
-    enum query_plus plus;
+    bool is_base64;
     bool given;
     struct buf value; /* decoded; empty for "name" and "name=" */
 };
@@ -20,10 +20,11 @@ struct query_param {
 struct query_param query_base64(const char *name);
 /*
  * Fills the n params, whose names are set. Returns 0, -ENOMEM, or an error with the reason in err
- * if a parameter is unknown, given twice, badly escaped, has a refused '+' (-EINVAL), or is too
- * long (-ENAMETOOLONG).
+ * if a parameter is unknown, given twice, or badly escaped (-EINVAL), or is too long
+ * (-ENAMETOOLONG).
  */
-int query_parse(struct span query, struct query_param *params, unsigned n, struct err *err);
+int query_parse(struct span query, enum query_plus plus, struct query_param *params, unsigned n,
+                struct err *err);
 void query_fini(struct query_param *params, unsigned n);
 /*
  * Sets *out to the bytes of a parameter that may be given as NAME or as NAME_base64, borrowed from

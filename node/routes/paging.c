@@ -24,14 +24,14 @@ int paging_parse(const struct config *cfg, struct span query, struct query_param
     struct query_param *p = params;
     int err;
 
-    p[PAGING_PREFIX] = (struct query_param){.name = "prefix", .plus = cfg->query_plus};
+    p[PAGING_PREFIX] = (struct query_param){.name = "prefix"};
     p[PAGING_PREFIX_BASE64] = query_base64("prefix_base64");
-    p[PAGING_START_AFTER] = (struct query_param){.name = "start_after", .plus = cfg->query_plus};
+    p[PAGING_START_AFTER] = (struct query_param){.name = "start_after"};
     p[PAGING_START_AFTER_BASE64] = query_base64("start_after_base64");
     p[PAGING_CURSOR] = query_base64("cursor");
     p[PAGING_LIMIT] = (struct query_param){.name = "limit"};
     *out = (struct list_args){.may_pause = true, .limit = LIST_LIMIT_DEFAULT};
-    err = query_parse(query, p, n, why);
+    err = query_parse(query, cfg->query_plus, p, n, why);
     if (err == 0)
         err = query_bytes(&p[PAGING_PREFIX], &p[PAGING_PREFIX_BASE64], &out->prefix, why);
     if (err == 0)

@@ -19,7 +19,7 @@
 
 struct task *activity_begin(struct service *s, struct exchange *x, struct span rest)
 {
-    struct query_param p[] = {{.name = "prefix", .plus = s->cfg->query_plus}, {.name = "seconds"}};
+    struct query_param p[] = {{.name = "prefix"}, {.name = "seconds"}};
     uint32_t seconds = WATCH_S_DEFAULT;
     struct buf text = {0};
     struct span prefix;
@@ -29,7 +29,7 @@ struct task *activity_begin(struct service *s, struct exchange *x, struct span r
     (void)rest;
     if (!only_get(x))
         return NULL;
-    err = query_parse(exchange_query(x), p, 2, &why);
+    err = query_parse(exchange_query(x), s->cfg->query_plus, p, 2, &why);
     prefix = buf_span(&p[0].value);
     if (err == 0)
         err = query_number(&p[1], TRAFFIC_WATCH_S_MAX, &seconds, &why);
@@ -107,11 +107,11 @@ struct task *activity_begin_log(struct service *s, struct exchange *x, struct sp
     (void)rest;
     if (l == NULL)
         return NULL;
-    l->params[PARAM_PATH] = (struct query_param){.name = "path", .plus = s->cfg->query_plus};
+    l->params[PARAM_PATH].name = "path";
     l->params[PARAM_SINCE].name = "since_us";
     l->params[PARAM_CURSOR].name = "cursor";
     l->params[PARAM_RECENT].name = "recent";
-    err = query_parse(exchange_query(x), l->params, N_PARAMS, &why);
+    err = query_parse(exchange_query(x), s->cfg->query_plus, l->params, N_PARAMS, &why);
     if (err == 0)
         err = take_number(&l->params[PARAM_SINCE], &l->query.since_us, &why);
     if (err == 0)

@@ -123,7 +123,7 @@ struct task *delete_prefix_begin(struct service *s, struct exchange *x, struct s
     (void)rest;
     if (t == NULL)
         return NULL;
-    t->params[KEY_PREFIX] = (struct query_param){.name = "key_prefix", .plus = s->cfg->query_plus};
+    t->params[KEY_PREFIX] = (struct query_param){.name = "key_prefix"};
     t->params[KEY_PREFIX_BASE64] = query_base64("key_prefix_base64");
     err = paging_parse(s->cfg, exchange_query(x), t->params, N_PARAMS, &t->deletion.list, &why);
     if (err == 0)

@@ -280,11 +280,12 @@ static void get_free(struct task *t)
 static const struct task_ops get_ops = {NULL, get_end, get_free};
 
 /* Parses read=one or read=quorum, and snapshot=NAME. Returns false if it has replied. */
-static bool take_query(struct exchange *x, enum read_from *out, struct snapshot_choice *snapshot)
+static bool take_query(const struct service *s, struct exchange *x, enum read_from *out,
+                       struct snapshot_choice *snapshot)
 {
     struct query_param p[] = {{.name = "read", .max = sizeof("quorum")}, {.name = "snapshot"}};
     struct err why;
-    int err = query_parse(exchange_query(x), p, 2, &why);
+    int err = query_parse(exchange_query(x), s->cfg->query_plus, p, 2, &why);
     struct span value = buf_span(&p[0].value);
     bool one = span_eq(value, span_str("one"));
 
@@ -339,7 +340,7 @@ struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
         reply_not_allowed(x, "GET, HEAD, PUT, DELETE, POST");
         return NULL;
     }
-    if (!take_query(x, &from, &snapshot) || !kv_take_key(s, x, rest, &key))
+    if (!take_query(s, x, &from, &snapshot) || !kv_take_key(s, x, rest, &key))
         return NULL;
     return get_begin(s, x, key, &snapshot, from);
 }

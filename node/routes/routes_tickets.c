@@ -78,11 +78,8 @@ static void read_record(struct task *t)
 
 static int parse_query(struct ticket_request *rq, struct err *why)
 {
-    struct query_param p[] = {
-        {.name = "key", .plus = rq->task.service->cfg->query_plus},
-        {.name = "snapshot"},
-    };
-    int err = query_parse(exchange_query(rq->task.x), p, 2, why);
+    struct query_param p[] = {{.name = "key"}, {.name = "snapshot"}};
+    int err = query_parse(exchange_query(rq->task.x), rq->task.service->cfg->query_plus, p, 2, why);
 
     if (err == 0 && key_check(buf_span(&p[0].value)) < 0)
         err = err_set(why, -EINVAL, "a ticket needs the parameter key=KEY");

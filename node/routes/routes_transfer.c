@@ -214,7 +214,7 @@ static bool check_keys(struct exchange *x, enum write_kind kind, struct span fro
     else if (kind == KV_MOVE && key_is_marker(from))
         reply_problem(x, 400, "a key that ends in / is a directory: move it on a mount");
     else if (key_is_marker(to) && !span_eq(from, to))
-        reply_problem(x, 400, "a key that ends in / is a directory: add the file's name to it");
+        reply_problem(x, 400, KEY_IS_DIRECTORY);
     return !exchange_replied(x);
 }
 

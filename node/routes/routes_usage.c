@@ -92,7 +92,8 @@ static void on_gathered(void *arg, int err, const struct err *why)
 static int take_query(struct usage_task *u, struct err *why)
 {
     struct query_param *p = u->params;
-    int err = query_parse(exchange_query(u->task.x), p, N_PARAMS, why);
+    int err =
+        query_parse(exchange_query(u->task.x), u->task.service->cfg->query_plus, p, N_PARAMS, why);
 
     if (err == 0)
         err = query_bytes(&p[PREFIX], &p[PREFIX_BASE64], &u->gather.prefix, why);
@@ -140,7 +141,6 @@ struct task *usage_begin(struct service *s, struct exchange *x, struct span rest
     if (u == NULL)
         return NULL;
     u->params[PREFIX].name = "prefix";
-    u->params[PREFIX].plus = s->cfg->query_plus;
     u->params[PREFIX_BASE64] = query_base64("prefix_base64");
     u->params[DEPTH].name = "depth";
     u->params[LIMIT].name = "limit";

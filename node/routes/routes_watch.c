@@ -315,11 +315,10 @@ static int take_params(struct watch_task *w, struct span query, struct err *why)
     int err;
 
     p[PREFIX].name = "prefix";
-    p[PREFIX].plus = w->task.service->cfg->query_plus;
     p[PREFIX_BASE64] = query_base64("prefix_base64");
     p[AFTER].name = "after";
     p[SLOT].name = "slot";
-    err = query_parse(query, p, N_PARAMS, why);
+    err = query_parse(query, w->task.service->cfg->query_plus, p, N_PARAMS, why);
     if (err == 0)
         err = query_number(&p[SLOT], AUDIENCE_SLOTS, &w->watcher.slot, why);
     if (err == 0)

@@ -42,13 +42,13 @@ int write_query_parse(const char *method, struct span query, enum query_plus plu
 {
     struct query_param p[N_PARAMS] = {
         [APPEND] = {.name = "append"},
-        [COPY_FROM] = {.name = "copy_from", .plus = plus},
-        [MOVE_FROM] = {.name = "move_from", .plus = plus},
+        [COPY_FROM] = {.name = "copy_from"},
+        [MOVE_FROM] = {.name = "move_from"},
         [TTL] = {.name = "ttl"},
     };
     enum write_kind kind = KV_PUT;
     uint32_t ttl_s = 0;
-    int err = query_parse(query, p, N_PARAMS, why);
+    int err = query_parse(query, plus, p, N_PARAMS, why);
 
     if (err == 0)
         err = take_kind(method, p, &kind, why);

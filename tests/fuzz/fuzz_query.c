@@ -43,7 +43,7 @@ static void claim_again(struct query_param *p)
         buf_u8(&text, '=');
         key_to_url(&text, buf_span(&p[i].value));
     }
-    CLAIM(query_parse(buf_span(&text), again, N_PARAMS, &err) == 0);
+    CLAIM(query_parse(buf_span(&text), PLUS_SPACE, again, N_PARAMS, &err) == 0);
     for (unsigned i = 0; i < N_PARAMS; i++) {
         CLAIM(again[i].given == p[i].given);
         CLAIM(span_eq(buf_span(&again[i].value), buf_span(&p[i].value)));
@@ -123,7 +123,7 @@ static void try_query(struct span text)
     int r;
 
     params_init(p);
-    r = query_parse(text, p, N_PARAMS, &err);
+    r = query_parse(text, PLUS_SPACE, p, N_PARAMS, &err);
     CLAIM(r == 0 || r == -EINVAL || r == -ENAMETOOLONG);
     if (r < 0) {
         CLAIM(err.msg[0] != '\0');

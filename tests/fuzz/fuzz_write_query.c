@@ -28,7 +28,7 @@ static void claim_again(const char *method, const struct write_query *q)
     key_to_url(&text, buf_span(&q->source));
     if (q->ttl_ms != 0)
         buf_addf(&text, "&ttl=%u", (unsigned)(q->ttl_ms / 1000));
-    CLAIM(write_query_parse(method, buf_span(&text), false, &again, &why) == 0);
+    CLAIM(write_query_parse(method, buf_span(&text), PLUS_SPACE, &again, &why) == 0);
     CLAIM(again.kind == q->kind && again.ttl_ms == q->ttl_ms);
     CLAIM(span_eq(buf_span(&again.source), buf_span(&q->source)));
     buf_fini(&again.source);
@@ -40,7 +40,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     static const char *const methods[] = {"POST", "PUT", "DELETE"};
     struct input in = {data, size};
     const char *method = methods[input_pick(&in, 3)];
-    enum query_plus plus = input_pick(&in, PLUS_SPACE + 1);
+    enum query_plus plus = input_pick(&in, PLUS_LITERAL + 1);
     struct write_query q;
     struct err why = {""};
     int err = write_query_parse(method, input_rest(&in), plus, &q, &why);

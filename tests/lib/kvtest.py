@@ -14,6 +14,7 @@ import itertools
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import socket
@@ -277,7 +278,11 @@ class _Raw(http.client.HTTPConnection):
 
 
 def request(port, method, path, body=None, headers=None, timeout=15, host="127.0.0.1", conn=None):
-    """Sends a request, with path exactly as given. conn: a connection from connect(); port is ignored then."""
+    """Sends a request, with path as given. conn: a connection from connect(); port is ignored then.
+
+    A value for a key that ends in a slash needs that slash escaped, which this does."""
+    if body:
+        path = re.sub(r"^(/kv/[^?]*)/(?=\?|$)", r"\1%2F", path)
     own = conn is None
     c = conn or connect(port, timeout, host)
     try:

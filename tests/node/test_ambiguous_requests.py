@@ -2,6 +2,7 @@
 import errno
 import json
 import os
+import subprocess
 
 import pytest
 
@@ -98,37 +99,46 @@ def test_a_copy_to_a_directory_is_refused(server):
     assert "expires" in server.http("POST", "/kv/archive/?copy_from=archive/&ttl=3600").json()
 
 
+@pytest.mark.parametrize("size", [1, 3 << 20])
+@pytest.mark.parametrize("method, query", [("PUT", ""), ("POST", "?append")])
+def test_an_upload_to_a_directory_is_refused(server, tmp_path, method, query, size):
+    (file := tmp_path / "file").write_bytes(bytes(size))
+    url = f"http://localhost:{server.port if isinstance(server, Gateway) else server.port(1)}/kv/backups/{query}"
+    for how in ["-T", "-"], ["--data-binary", "@-"]:  # without and with a length
+        with open(file, "rb") as body:
+            answer = json.loads(subprocess.check_output(["curl", "-s", "-X", method, *how, url], stdin=body))
+        assert answer["status"] == 400 and "add the file's name" in answer["detail"]
+    assert keys(server) == set()
+    assert server.http(method, f"/kv/backups/{query}", b"").status == 201
+
+
 PLUS_REQUESTS = [("GET", "/kv?prefix=a+b/"), ("GET", "/kv?start_after=a+b"), ("GET", "/usage?prefix=a+b/"),
                  ("POST", "/tickets?key=a+b/f"), ("POST", "/kv/copy?copy_from=a+b/f"),
                  ("POST", "/kv/moved?move_from=a+b/f"), ("DELETE", "/kv?prefix=a+b/"), ("DELETE", "/kv?key_prefix=a+b")]
 
 
-def test_a_bare_plus_in_a_query_is_refused(cluster, server):
+def test_a_plus_in_a_query_is_a_space_except_in_base64(server):
     store(server, ["a+b/f", "a%20b/f", "%3E%3E%3E"])
-    before = keys(server)
-    for method, path in [*PLUS_REQUESTS, *[("GET", "/watch?prefix=a+b/")] * (server is cluster)]:
-        refused = server.http(method, path)
-        assert refused.status == 400 and "%2B" in refused.json()["detail"], path
-    assert keys(server) == before
-    for query, key in ("prefix=a%2Bb/", "a+b/f"), ("prefix=a%20b/", "a b/f"), ("prefix_base64=Pj4+", ">>>"):
+    for query, key in ("prefix=a%2Bb/", "a+b/f"), ("prefix=a+b/", "a b/f"), ("prefix_base64=Pj4+", ">>>"):
         assert [entry["key"] for entry in server.http("GET", f"/kv?{query}").json()["keys"]] == [key]
 
 
-@pytest.mark.parametrize("meaning, key, other", [("literal", "a+b/f", "a b/f"), ("space", "a b/f", "a+b/f")])
+@pytest.mark.parametrize("meaning, key, other", [("literal", "a+b/f", "a b/f"), ("space", "a b/f", "a+b/f"),
+                                                 (None, "a b/f", "a+b/f")])
 def test_query_plus_decides_for_every_route(make_cluster, meaning, key, other):
-    cluster = make_cluster(n=1, rf=1, config={"query_plus": meaning})
+    cluster = make_cluster(n=1, rf=1, config=meaning and {"query_plus": meaning})
     store(cluster, ["a+b/f", "a%20b/f"])
     assert cluster.http("GET", "/usage?prefix=a+b/").json()["prefix"] == key[:-1]
     for method, path in PLUS_REQUESTS:
         assert cluster.http(method, path).status in (200, 201), path
     assert keys(cluster) == {other, "copy", "moved"}
-    assert json.loads(kvctl(cluster, "config").stdout)["query_plus"] == meaning
+    assert json.loads(kvctl(cluster, "config").stdout).get("query_plus") == meaning
 
 
 @pytest.mark.parametrize("size", [1, 3 << 20])
 def test_a_mount_keeps_the_value_of_a_directory_key(cluster, mount, size):
     value, archive, empty = os.urandom(size), mount.path / "archive", mount.path / "empty"
-    assert cluster.http("PUT", "/kv/archive/", value).status == 201
+    assert cluster.http("PUT", "/kv/archive%2F", value).status == 201
     empty.mkdir()
     soon(archive.is_dir, True)
     for remove in archive.rmdir, lambda: empty.rename(archive):

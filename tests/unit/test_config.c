@@ -462,7 +462,7 @@ static void a_config_is_written_as_it_was_read(void **state)
     static const char text[] =
         "{\"nodes\":[{\"id\":\"a\\\"\",\"addr\":\"[::1]:81\"},{\"id\":\"b\",\"addr\":\"h:82\"}],"
         "\"replication_factor\":2,\"virtual_nodes\":7,\"hash\":\"fnv1a-mix\","
-        "\"max_value_size\":1000}\n";
+        "\"max_value_size\":1000,\"query_plus\":\"literal\"}\n";
     struct config *c = NULL;
     struct buf told = {0};
     struct err err = {0};
@@ -510,7 +510,7 @@ static void a_bom_is_accepted_and_common_mistakes_are_named(void **state)
         {"{" FIELDS ",\r\n}", "trailing comma"},
         {"{\"nodes\": [{}, ]}", "trailing comma"},
         {"\xff\xfe{", "UTF-16"},
-        {"{" FIELDS ", \"query_plus\": \"yes\"}", "neither \"literal\" nor \"space\""},
+        {"{" FIELDS ", \"query_plus\": \"yes\"}", "neither \"space\" nor \"literal\""},
     };
     struct config *c;
     struct err err;

@@ -24,9 +24,9 @@ void *__wrap_realloc(void *p, size_t size)
 /* Parses a query that may have the parameters a and bb. */
 static int parse(const char *query, struct query_param p[2], struct err *err)
 {
-    p[0] = (struct query_param){.name = "a", .plus = PLUS_LITERAL};
+    p[0] = (struct query_param){.name = "a", .is_base64 = true};
     p[1] = (struct query_param){.name = "bb"};
-    return query_parse(span_str(query), p, 2, err);
+    return query_parse(span_str(query), PLUS_SPACE, p, 2, err);
 }
 
 static void assert_value(const struct query_param *p, const char *want, size_t len)
@@ -45,7 +45,12 @@ static void values_are_decoded_once_and_a_plus_may_be_a_plus(void **state)
     assert_value(&p[0], "x%25+y&", 7);
     assert_value(&p[1], "\xff/=", 3);
     query_fini(p, 2);
-    assert_int_equal(parse("bb=x+y", p, &err), -EINVAL);
+    assert_int_equal(parse("bb=x+%2B+y", p, &err), 0);
+    assert_value(&p[1], "x + y", 5);
+    query_fini(p, 2);
+    p[0] = (struct query_param){.name = "a"};
+    assert_int_equal(query_parse(span_str("a=x+y"), PLUS_LITERAL, p, 1, &err), 0);
+    assert_value(&p[0], "x+y", 3);
     query_fini(p, 2);
 }
 
@@ -97,11 +102,12 @@ static void a_value_may_be_as_long_as_a_key_or_as_its_parameter_allows(void **st
 
         memset(query, 'x', sizeof(query));
         memcpy(query, "a=", 2);
-        assert_int_equal(query_parse(span_of(query, 2 + longest), &p, 1, &err), 0);
+        assert_int_equal(query_parse(span_of(query, 2 + longest), PLUS_SPACE, &p, 1, &err), 0);
         assert_int_equal(p.value.len, longest);
         query_fini(&p, 1);
         p = (struct query_param){.name = "a", .max = max};
-        assert_int_equal(query_parse(span_of(query, 3 + longest), &p, 1, &err), -ENAMETOOLONG);
+        assert_int_equal(query_parse(span_of(query, 3 + longest), PLUS_SPACE, &p, 1, &err),
+                         -ENAMETOOLONG);
         assert_non_null(strstr(err.msg, "too long"));
         query_fini(&p, 1);
     }
