@@ -20,6 +20,7 @@
  * "kv-join" is that of joining.h. With the option restart, all of them are in the worker.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <malloc.h>
 #include <mntent.h>
 #include <signal.h>
@@ -60,35 +61,54 @@ static int fail(const char *what, const char *why)
 /* Finds errors that can be known before anything is started. */
 static int check_mountpoint(const char *path)
 {
-    struct stat st;
+    struct statx st;
 
-    if (stat(path, &st) < 0)
+    if (statx(AT_FDCWD, path, AT_STATX_FORCE_SYNC, STATX_TYPE, &st) < 0)
         return fail(path, errno == ENOTCONN
                               ? "the file system mounted here no longer responds (umount it)"
                               : strerror(errno));
-    if (!S_ISDIR(st.st_mode) && !(S_ISCHR(st.st_mode) && mountpoint_is_descriptor(path)))
+    if (!S_ISDIR(st.stx_mode) && !(S_ISCHR(st.stx_mode) && mountpoint_is_descriptor(path)))
         return fail(path, strerror(ENOTDIR));
     return 0;
 }
 
-/*
- * True if what is mounted at path, which is absolute, is a kvfs. A second one above it would hide
- * the first, which then could not unmount itself.
- */
-static bool is_mounted(const char *path)
+struct mounted {
+    bool is_kvfs;
+    unsigned long privileges; /* MS_NOSUID and MS_NODEV, if it lacks them */
+};
+
+/* Describes the topmost mount at an absolute path. */
+static struct mounted mounted_at(const char *path)
 {
     FILE *mounts = setmntent("/proc/self/mounts", "r");
+    struct mounted found = {0};
     const struct mntent *m;
-    bool found = false;
 
     if (mounts == NULL)
-        return false;
+        return found;
     while ((m = getmntent(mounts)) != NULL) {
         if (strcmp(m->mnt_dir, path) == 0)
-            found = strcmp(m->mnt_type, "fuse.kvfs") == 0;
+            found = (struct mounted){strcmp(m->mnt_type, "fuse.kvfs") == 0,
+                                     (hasmntopt(m, "nosuid") == NULL ? MS_NOSUID : 0) |
+                                         (hasmntopt(m, "nodev") == NULL ? MS_NODEV : 0)};
     }
     endmntent(mounts);
     return found;
+}
+
+/* A second kvfs above one would hide the first, which then could not unmount itself. */
+static bool is_mounted(const char *path)
+{
+    return mounted_at(path).is_kvfs;
+}
+
+/* Nobody can tell whether the user or mount(8) has asked for these. */
+static void warn_of_ignored(const struct options *o)
+{
+    if (o->flags & o->asks.lifted & MS_NOSUID)
+        log_event(EVENT_OPTION_IGNORED, "option=suid remedy=\"allow_suid, or nosuid\"");
+    if (o->flags & o->asks.lifted & MS_NODEV)
+        log_event(EVENT_OPTION_IGNORED, "option=dev remedy=\"allow_dev, or nodev\"");
 }
 
 /* Keeps the meaning of a relative $TMPDIR, since a process in the background works in "/". */
@@ -143,6 +163,8 @@ static int mount_and_serve(struct program *p)
         code = fail(mountpoint, "a kvfs is mounted here already (umount it first)");
     if (code == 0)
         code = set_tmpdir();
+    if (code == 0)
+        warn_of_ignored(&p->opts);
     if (code == 0 && !p->opts.foreground) {
         int failed = daemon_start(EXIT_FAIL, &p->ready_fd);
 
@@ -202,15 +224,20 @@ static int sync_or_reload(const struct options *o)
     return code;
 }
 
-/* The flags belong to the kernel, so the process that serves the mount need not know. */
+/*
+ * The flags belong to the kernel, so the process that serves the mount need not know. mount(8)
+ * repeats them without allow_suid and allow_dev, so suid and dev keep what the mount has.
+ */
 static int remount(const struct options *o)
 {
     char *path = realpath(o->mountpoint, NULL);
+    struct mounted old = path != NULL ? mounted_at(path) : (struct mounted){0};
+    unsigned long flags = o->flags & ~(old.privileges & o->asks.lifted);
     int code = 0, err = 0;
 
-    if (path != NULL && !is_mounted(path))
+    if (path != NULL && !old.is_kvfs)
         code = fail(path, "no kvfs is mounted here");
-    else if (path == NULL || mount(NULL, path, NULL, MS_REMOUNT | MS_NOATIME | o->flags, NULL) < 0)
+    else if (path == NULL || mount(NULL, path, NULL, MS_REMOUNT | MS_NOATIME | flags, NULL) < 0)
         code = fail(o->mountpoint, strerror(errno));
     else if (o->flags & MS_RDONLY)
         err = mountpoint_sync(path, SYNC_IF_DEFERRING);

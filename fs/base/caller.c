@@ -2,6 +2,7 @@
 #include "fs/base/caller.h"
 
 #include <errno.h>
+#include <linux/capability.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -410,6 +411,9 @@ bool caller_owns_mount(const struct caller *who)
 
 bool caller_may_set_gid(const struct caller *who, gid_t group)
 {
-    return caller_keeps_privileges(who) ||
-           (!who->is_judged && (who->gid == group || inspect_is_in_group(who->pid, group)));
+    if (who->is_judged)
+        return who->keeps_setid;
+    return who->gid == group ||
+           (caller_is_root(who) && inspect_capability(who->pid, CAP_FSETID) != 0) ||
+           inspect_is_in_group(who->pid, group);
 }

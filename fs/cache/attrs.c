@@ -6,7 +6,6 @@
 
 #include "common/base/clock.h"
 #include "common/proto/attrs/ctime.h"
-#include "common/proto/key_class.h"
 
 #define XATTRS_KEPT_MAX 1024U /* enough for ACLs, which the kernel asks for with each open */
 
@@ -22,40 +21,6 @@ static bool is_older(const struct inode *in, const struct found *found,
         return false;
     return found_is_newer(&have->found, found) &&
            (have->found.source != SOURCE_ONE || found->source == SOURCE_ONE);
-}
-
-void inode_table_set_user(struct inode_table *t, uint32_t uid)
-{
-    table_lock(t);
-    t->has_user = true;
-    t->user = uid;
-    table_unlock(t);
-}
-
-/* Root does not depend on the mode, and so is spared a scan of all inodes for each chown. */
-static bool may_end_search(uint32_t user, const struct meta *old, const struct meta *now)
-{
-    const uint32_t by_all = S_IXGRP | S_IXOTH;
-
-    if (old->mode == 0 || user == 0 ||
-        (now->uid == user ? (now->mode & S_IXUSR) != 0 : (now->mode & by_all) == by_all))
-        return false;
-    return old->uid != now->uid || old->gid != now->gid ||
-           (old->mode & ~now->mode & (S_IXUSR | by_all));
-}
-
-/* Call before the attributes of a directory change. */
-static void revoke_unsearchable_locked(struct inode_table *t, const struct inode *dir,
-                                       const struct meta *now)
-{
-    if (!t->has_user || dir->kind != INODE_DIR ||
-        !may_end_search(t->user, &dir->attrs.found.meta, now))
-        return;
-    for (struct inode *in = NULL; (in = table_each_locked(t, in)) != NULL;) {
-        if (inode_is_named(in) && in->key_len > dir->key_len &&
-            span_eq(key_parent(key_of(in)), key_of(dir)))
-            kernel_revoke_name_locked(t, in, NAME_MAY_BE_WRONG);
-    }
 }
 
 static void install_locked(struct inode_table *t, struct inode *in, const struct found *found)
@@ -78,7 +43,6 @@ static void install_locked(struct inode_table *t, struct inode *in, const struct
         return;
     }
     in->attrs.has_xattrs &= same_version && !ballot_is_none(found->version);
-    revoke_unsearchable_locked(t, in, &found->meta);
     *have = *found;
     have->facts |= kept | (in->key_len == 0 ? FOUND_MARKER : 0);
     in->attrs.valid = 0;
@@ -159,15 +123,11 @@ void inode_adopt(struct inode_table *t, struct inode *dir, struct found *success
 void inode_change_locally(struct inode_table *t, struct inode *in, const struct attr_change *ch)
 {
     struct attr_change dated = *ch;
-    struct meta now;
 
     table_lock(t);
     if (in->kind == INODE_FILE)
         dated.ctime_ns = ctime_after(in->attrs.found.meta.ctime_ns, 1, ch->ctime_ns);
-    now = in->attrs.found.meta;
-    meta_apply(&now, &dated);
-    revoke_unsearchable_locked(t, in, &now);
-    in->attrs.found.meta = now;
+    meta_apply(&in->attrs.found.meta, &dated);
     table_unlock(t);
 }
 

@@ -40,8 +40,6 @@ enum update_result {
     UPDATE_VOID,       /* the result says nothing about the inode any more */
 };
 
-/* From now on, revokes the names in each directory that this user may no longer search. */
-void inode_table_set_user(struct inode_table *t, uint32_t uid);
 /* Takes in what was found under `key`, after the mark was taken. Sets found->key_serial. */
 enum update_result inode_update(struct inode_table *t, struct inode *in, struct span key,
                                 struct found *found, const struct cache_mark *mark);

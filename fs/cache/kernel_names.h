@@ -103,7 +103,7 @@ void kernel_revoke_entry(struct inode_table *t, uint64_t parent, const char *nam
 bool kernel_is_contended(struct inode_table *t, struct span key, uint64_t id);
 
 /*
- * With default_permissions, makes the kernel ask before it next searches the directory of a file
+ * Makes a kernel that checks permissions ask before it next searches the directory of a file
  * that this call has opened. Until it does, calls on the file come by descriptors.
  */
 void kernel_watch_walks(struct inode_table *t, struct inode *in, const struct caller *who);

@@ -98,6 +98,16 @@ void root_refresh(struct fs *fs, struct caller *who, struct inode *root)
     }
 }
 
+struct cache_mark root_mark(struct fs *fs)
+{
+    struct cache_mark mark;
+
+    pthread_mutex_lock(&fs->root_lock);
+    mark = fs->root_mark;
+    pthread_mutex_unlock(&fs->root_lock);
+    return mark;
+}
+
 struct root_edit {
     const struct fs *fs;
     const struct attr_change *change;

@@ -12,11 +12,11 @@
 #include "fs/base/inspect.h"
 #include "fs/base/mountpoint.h"
 #include "fs/ops/pump.h"
-#include "fs/vfs/access.h"
 
 /* An entry reply may make an inode known to the kernel just after the notification that it has
  * changed. So limit how long the kernel believes such attributes. */
 #define NEW_ATTR_TIMEOUT_MAX_S 1.0
+#define ROOT_ATTR_TIMEOUT_MAX_S 1.0 /* programs stat the mount point to see whether kvfs is alive */
 #define ERRNO_MAX 4095
 
 /* --- what all share --------------------------------------------------------------------------- */
@@ -250,10 +250,9 @@ static void on_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     who.dir = parent;
     if (!control_is_name(parent, name))
         parent = id_of(req, parent);
-    err = snapfs_has(parent) ? snapfs_access(snapfs_of(req), &who, parent, X_OK) : 0;
-    if (err == 0 && (control_has(parent) || control_is_name(parent, name)))
+    if (control_has(parent) || control_is_name(parent, name))
         err = control_lookup(m->control, &who, parent, name, &e);
-    else if (err == 0)
+    else
         err = fs_lookup(m->fs, &who, parent, name, &e);
     reply_entry(req, &who, err, &e);
 }
@@ -286,6 +285,8 @@ static void reply_attr(fuse_req_t req, struct caller *who, int err, fuse_ino_t i
         return;
     if ((asked || !S_ISDIR(st->st_mode)) && m->attr_timeout_s > 0 && fs_attrs_hold(m->fs, ino, st))
         attr_s = m->attr_timeout_s;
+    if (ino == FUSE_ROOT_ID && attr_s > ROOT_ATTR_TIMEOUT_MAX_S)
+        attr_s = ROOT_ATTR_TIMEOUT_MAX_S;
     fuse_reply_attr(req, st, attr_s);
 }
 
@@ -317,8 +318,6 @@ static void on_access(fuse_req_t req, fuse_ino_t ino, int mask)
         err = control_access(mount_of(req)->control, ino, mask);
     else
         err = fs_access(mount_of(req)->fs, &who, ino, mask);
-    if (err == 0 && snapfs_has(ino))
-        err = snapfs_access(snapfs_of(req), &who, ino, mask);
     reply_status(req, &who, err);
 }
 
@@ -346,7 +345,6 @@ static void on_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *attr, int to
 {
     struct attr_change ch = change_of(attr, to_set);
     uint64_t size = to_set & FUSE_SET_ATTR_SIZE ? (uint64_t)attr->st_size : UINT64_MAX;
-    bool is_touch = (to_set & FUSE_SET_ATTR_MTIME_NOW) && (to_set & FUSE_SET_ATTR_ATIME_NOW);
     struct caller who;
     struct stat st;
     int err;
@@ -354,8 +352,6 @@ static void on_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *attr, int to
     request_begin(req, CALL_SETATTR, &who);
     ino = id_of(req, ino);
     err = control_has(ino) ? -EROFS : 0;
-    if (err == 0 && size == UINT64_MAX) /* a truncation opens the file, or has it open */
-        err = access_check_change(mount_of(req)->fs, &who, ino, &ch, is_touch);
     if (err == 0) {
         locks_guard(mount_of(req)->locks, &who, handle_of(req, fi));
         err = fs_setattr(mount_of(req)->fs, &who, ino, handle_of(req, fi), &ch, size, &st);
@@ -395,12 +391,8 @@ static void reply_xattr(fuse_req_t req, struct caller *who, int err, const struc
 static int get_xattr(fuse_req_t req, struct caller *who, fuse_ino_t ino, const char *name,
                      struct buf *out)
 {
-    if (snapfs_has(ino)) {
-        bool is_of_user = span_has_prefix(span_str(name), span_str("user."));
-        int err = is_of_user ? snapfs_access(snapfs_of(req), who, ino, R_OK) : 0;
-
-        return err < 0 ? err : snapfs_getxattr(snapfs_of(req), who, ino, name, out);
-    }
+    if (snapfs_has(ino))
+        return snapfs_getxattr(snapfs_of(req), who, ino, name, out);
     return control_has(ino) ? -ENODATA : fs_getxattr(mount_of(req)->fs, who, ino, name, out);
 }
 
@@ -422,11 +414,15 @@ static bool may_have_other_acl(fuse_req_t req, struct caller *who, fuse_ino_t in
  * With noacl, an absent ACL or label is "not supported", after which ls asks for no other file's.
  * One that is stored still shows: a copy without its ACL would give the mask's rights to the group.
  * The kernel itself would only stop asking after ENOSYS, which ends all extended attributes.
+ * It reads the ACL for the checks of all but the file's owner, and would fail their calls.
  */
-static bool is_unsupported(const struct mount *m, const char *name)
+static bool is_unsupported(const struct mount *m, const struct caller *who, fuse_ino_t ino,
+                           const char *name)
 {
-    return m->noacl && (span_has_prefix(span_str(name), span_str("system.")) ||
-                        span_has_prefix(span_str(name), span_str("security.")));
+    if (!m->noacl || span_has_prefix(span_str(name), span_str("security.")))
+        return m->noacl;
+    return span_has_prefix(span_str(name), span_str("system.")) &&
+           (!m->fs->checks_permissions || (!control_has(ino) && fs_is_owner(m->fs, who, ino)));
 }
 
 static void on_getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t size)
@@ -438,7 +434,7 @@ static void on_getxattr(fuse_req_t req, fuse_ino_t ino, const char *name, size_t
     request_begin(req, CALL_GETXATTR, &who);
     ino = id_of(req, ino);
     err = get_xattr(req, &who, ino, name, &value);
-    if (err == -ENODATA && is_unsupported(mount_of(req), name) &&
+    if (err == -ENODATA && is_unsupported(mount_of(req), &who, ino, name) &&
         !may_have_other_acl(req, &who, ino, name))
         err = -EOPNOTSUPP;
     reply_xattr(req, &who, err, &value, size);

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "fs/vfs/access.h"
 
 void on_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
 {
@@ -102,10 +101,7 @@ void on_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 
     request_begin(req, CALL_OPENDIR, &who);
     ino = id_of(req, ino);
-    err = snapfs_has(ino) ? snapfs_access(snapfs_of(req), &who, ino, R_OK)
-                          : access_check_inode(mount_of(req)->fs, &who, ino, R_OK);
-    if (err == 0)
-        err = open_table_admit(opened, ino);
+    err = open_table_admit(opened, ino);
     if (err == 0)
         err = opened_add_dir(opened, &who, ino, fi->flags, &fi->fh);
     if (request_succeeds(req, &who, err) && fuse_reply_open(req, fi) == -ENOENT)
@@ -115,7 +111,6 @@ void on_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 struct dirent_buffer { /* the reply to READDIR or READDIRPLUS */
     fuse_req_t req;
     bool plus;
-    bool may_search; /* otherwise the kernel must not cache the names */
     char *data;
     size_t cap, len;
 };
@@ -155,7 +150,7 @@ static int fill_dir(struct caller *who, struct opened *dir, uint64_t off, struct
 
         if (got <= 0 || !dirent_fits(b, &e))
             return got < 0 && b->len == 0 ? got : 0;
-        err = b->may_search && !e.dots ? opened_remember(dir, who, off, &entry) : LOOK_AGAIN;
+        err = b->plus && !e.dots ? opened_remember(dir, who, off, &entry) : LOOK_AGAIN;
         dirent_add(b, &e, err == 0 ? &entry : NULL);
     }
 }
@@ -169,10 +164,6 @@ static void read_dir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 
     request_begin(req, CALL_READDIR, &who);
     who.dir = ino;
-    ino = id_of(req, ino);
-    b.may_search =
-        plus && (snapfs_has(ino) ? snapfs_access(snapfs_of(req), &who, ino, X_OK)
-                                 : access_check_cached(mount_of(req)->fs, &who, ino, X_OK)) == 0;
     err = b.data != NULL ? fill_dir(&who, opened_of(req, fi), (uint64_t)off, &b) : -ENOMEM;
     if (request_succeeds(req, &who, err))
         fuse_reply_buf(req, b.data, b.len);

@@ -5,7 +5,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "fs/vfs/access.h"
 
 static int open_flags(const struct mount *m, const struct fuse_file_info *fi)
 {
@@ -110,12 +109,7 @@ void on_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
     request_begin(req, CALL_OPEN, &who);
     if (fi->flags & O_TRUNC)
         locks_guard(m->locks, &who, NULL);
-    if (snapfs_has(ino))
-        err = snapfs_access(snapfs_of(req), &who, ino, fi->flags & OPEN_FOR_EXEC ? X_OK : R_OK);
-    else
-        err = access_check_name(m->fs, &who, ino);
-    if (err == 0)
-        err = open_table_admit(m->opened, ino);
+    err = open_table_admit(m->opened, ino);
     if (err == 0 && control_has(ino))
         err = open_control(m, &who, ino, fi);
     else if (err == 0 && (err = check_append(m, &who, fi)) == 0 &&

@@ -60,7 +60,7 @@ void on_init(void *userdata, struct fuse_conn_info *conn)
                               FUSE_CAP_READDIRPLUS_AUTO | (m->async_dio ? 0 : FUSE_CAP_ASYNC_DIO));
     /* DONT_MASK: a default ACL overrides the umask. POSIX_ACL implies default_permissions. */
     conn->want |= conn->capable & (FUSE_CAP_READDIRPLUS | FUSE_CAP_DONT_MASK);
-    if (m->fs->permissions == PERMISSIONS_BY_KERNEL)
+    if (m->fs->checks_permissions)
         conn->want |= conn->capable & FUSE_CAP_POSIX_ACL;
     if (m->fs->shows_snapshot)
         conn->want |= conn->capable & FUSE_CAP_CACHE_SYMLINKS;
@@ -109,12 +109,11 @@ static int capture_answer(struct fuse_session *session, struct buf *request,
 /*
  * With SETXATTR_EXT, a kernel that checks permissions tells whether setting an ACL clears the
  * set-group-ID bit. But the state table does not record what INIT has agreed on, and a worker of
- * 0.10.0 expects such requests only with allow_idmap. So a mount with restart must do the same.
+ * 0.11.0 expects such requests only with allow_idmap. So a mount with restart must do the same.
  */
 static bool wants_setxattr_flags(const struct mount *m)
 {
-    return m->idmap == IDMAP_ON ||
-           (m->fs->permissions == PERMISSIONS_BY_KERNEL && m->fs->state == NULL);
+    return m->idmap == IDMAP_ON || (m->fs->checks_permissions && m->fs->state == NULL);
 }
 
 /* Returns the kernel's offer. All workers of a mount have the same options, and decide alike. */

@@ -229,6 +229,25 @@ static int set_mount_flag(const struct cli_arg *arg, void *settings, struct err 
     return 0;
 }
 
+static int add_flag(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    (void)err;
+    *(uint64_t *)cli_field(arg, settings) |= arg->option->bits;
+    return 0;
+}
+
+/* nosuid or nodev, or the opposite. */
+static int set_restriction(const struct cli_arg *arg, void *settings, struct err *err)
+{
+    struct options *o = settings;
+    uint64_t bit = arg->option->bits;
+
+    (void)err;
+    o->asks.forbidden = is_on(arg) ? o->asks.forbidden | bit : o->asks.forbidden & ~bit;
+    o->asks.lifted = is_on(arg) ? o->asks.lifted & ~bit : o->asks.lifted | bit;
+    return 0;
+}
+
 /* --- options for libfuse and the kernel ------------------------------------------------------- */
 
 void options_add_escaped(struct buf *list, const char *name, const char *value)
@@ -270,17 +289,6 @@ static int pass_mount_flag(const struct cli_arg *arg, void *settings, struct err
 static int pass_label(const struct cli_arg *arg, void *settings, struct err *err)
 {
     return access("/sys/fs/selinux/enforce", F_OK) == 0 ? pass_on(arg, settings, err) : 0;
-}
-
-/* Others are let in only to files whose modes allow it. */
-static int pass_allow_other(const struct cli_arg *arg, void *settings, struct err *err)
-{
-    struct options *o = settings;
-
-    pass_on(arg, settings, err);
-    o->default_permissions = true;
-    buf_add_str(&o->fuse, "default_permissions,");
-    return 0;
 }
 
 static int ignore(const struct cli_arg *arg, void *settings, struct err *err)
@@ -371,6 +379,7 @@ static int set_list(const struct cli_arg *arg, void *settings, struct err *err)
 /* --- the table -------------------------------------------------------------------------------- */
 
 #define BOOL(member) .field = CLI_FIELD(struct options, member, bool)
+#define FLAGS(member) .field = CLI_FIELD(struct options, member, uint64_t)
 #define U32(member) .field = CLI_FIELD(struct options, member, uint32_t)
 
 static const struct cli_option flags[] = {
@@ -416,7 +425,7 @@ static const struct cli_option general[] = {
      .help = "Mount read-only.",
      .fallback = "`rw`"},
     {.name = "remount", .set = set_switch, BOOL(remount),
-     .help = "Change `ro`, `rw`, `suid`, `dev` or `exec` on an existing mount.",
+     .help = "Change `ro`, `rw`, `allow_suid`, `allow_dev` or `exec` on an existing mount.",
      .details = "To change any other option, unmount and mount again."},
     {.name = "restart", .set = set_switch, BOOL(restart),
      .help = "Keep the mount and its open files [when kvfs crashes](../guide/restart.md), and "
@@ -448,22 +457,21 @@ static const struct cli_option permissions[] = {
     {.name = "token_file", .value = "FILE", .set = set_token_file,
      .fallback = "`auth.token_file` in `CONFIG`",
      .help = "Read the [access token](security.md) from this file."},
-    {.name = "allow_other", .set = pass_allow_other,
-     .help = "Let all users use the mount. Implies `default_permissions`.",
+    {.name = "allow_other", .set = pass_switch, BOOL(allow_other),
+     .help = "Let all users use the mount.",
      .details = "Users other than root need `user_allow_other` in `/etc/fuse.conf` to set it."},
     {.name = "allow_root", .set = pass_switch, BOOL(allow_root),
      .help = "Let root use the mount as well as the mounting user."},
     {.name = "allow_idmap", .set = set_switch, BOOL(allow_idmap),
      .help = "Allow [ID-mapped mounts](../guide/limits.md#id-mapped-mounts), for containers with "
              "user namespaces.",
-     .details = "Needs Linux 6.12, and `allow_other` or `default_permissions`."},
-    {.name = "default_permissions", .set = pass_switch, BOOL(default_permissions),
-     .help = "Let the kernel enforce file modes and ACLs, instead of kvfs.",
-     .details = "That is slower for small files, but has none of [these "
-                "limits](../guide/limits.md#permissions)."},
+     .details = "Needs Linux 6.12."},
+    {.name = "default_permissions", .set = set_switch, BOOL(default_permissions),
+     .visibility = CLI_REFERENCE, .fallback = "on",
+     .help = "Let the kernel enforce file modes and ACLs."},
     {.name = "no_permissions", .set = set_switch, BOOL(no_permissions),
      .help = "Ignore file modes, owners and ACLs.",
-     .details = "Cannot be combined with `default_permissions` or `allow_other`."},
+     .details = "Cannot be combined with `default_permissions`, `allow_other` or `allow_idmap`."},
     {.name = "uid", .value = "N", .set = set_id, U32(uid), .fallback = "the mounting user",
      .help = "The owner of keys that were stored without one, as over HTTP."},
     {.name = "gid", .value = "N", .set = set_id, U32(gid), .fallback = "the mounting user's group",
@@ -473,17 +481,22 @@ static const struct cli_option permissions[] = {
      .help = "The umask of keys that were stored without a mode."},
     {.name = "noacl", .also = "acl", .set = set_switch, BOOL(noacl),
      .help = "Report ACLs and security labels as unsupported on files that have none, which speeds "
-             "up long listings by `ls`.",
+             "up long listings by `ls`. For ACLs, that applies to the caller's own files.",
      .details = "Existing ones are still shown, copied and inherited. Cannot be combined with "
-                "`default_permissions`.",
+                "`allow_other`.",
      .fallback = "`acl`"},
-    {.name = "nosuid", .also = "suid", .set = pass_mount_flag, .bits = MS_NOSUID,
-     .visibility = CLI_REFERENCE, .fallback = "`nosuid`, except through mount(8)",
-     .help = "Ignore set-user-ID bits. Always pass `nosuid` to mount(8), which otherwise enables "
-             "them."},
-    {.name = "nodev", .also = "dev", .set = pass_mount_flag, .bits = MS_NODEV,
-     .visibility = CLI_REFERENCE, .fallback = "`nodev`, except through mount(8)",
-     .help = "Do not open devices. Always pass `nodev` to mount(8), which otherwise enables them."},
+    {.name = "allow_suid", .set = add_flag, FLAGS(asks.allowed), .bits = MS_NOSUID,
+     .help = "Let set-user-ID bits and file capabilities take effect. Only root can set it.",
+     .details = "Whoever may write to the cluster can then become root on this machine."},
+    {.name = "allow_dev", .set = add_flag, FLAGS(asks.allowed), .bits = MS_NODEV,
+     .help = "Let programs open device files. Only root can set it.",
+     .details = "Whoever may write to the cluster can then reach this machine's disks."},
+    {.name = "nosuid", .also = "suid", .set = set_restriction, .bits = MS_NOSUID,
+     .visibility = CLI_REFERENCE,
+     .help = "`nosuid` overrides `allow_suid`. `suid` enables nothing, because mount(8) adds it by "
+             "itself."},
+    {.name = "nodev", .also = "dev", .set = set_restriction, .bits = MS_NODEV,
+     .visibility = CLI_REFERENCE, .help = "The same for `allow_dev`."},
     {.name = "nosymfollow", .also = "symfollow", .set = set_mount_flag, .bits = MS_NOSYMFOLLOW,
      .help = "Do not follow symlinks.",
      .details = "Needs libfuse 3.17, or root and Linux 5.14.",
@@ -682,6 +695,47 @@ static int apply_snapshot(struct options *o, struct err *err)
     return refuse_contrary("snapshot", contrary, err);
 }
 
+static int check_no_permissions(const struct options *o, struct err *err)
+{
+    const struct contrary_option contrary[] = {
+        {o->default_permissions, "default_permissions", "they are opposites"},
+        {o->allow_other, "allow_other", "all users could read and change all files"},
+        {o->allow_idmap, "allow_idmap", "Linux allows that only if it checks permissions"},
+        {0},
+    };
+
+    return refuse_contrary("no_permissions", contrary, err);
+}
+
+/*
+ * The kernel's checks cannot be turned on after mounting. So a supervisor tells its workers, by
+ * the option, that they are on.
+ */
+static int apply_permissions(struct options *o, struct err *err)
+{
+    if (o->no_permissions)
+        return check_no_permissions(o, err);
+    if (o->noacl && o->allow_other)
+        return err_set(err, -EINVAL,
+                       "option noacl cannot be combined with allow_other: overlayfs needs a "
+                       "file's ACL to check other users' permissions");
+    if (o->allow_idmap && o->allow_root)
+        return err_set(err, -EINVAL,
+                       "option allow_idmap cannot be combined with allow_root: kvfs cannot tell "
+                       "which mapped user is root");
+    o->lacks_checks = o->command == COMMAND_WORKER && !o->default_permissions && !o->allow_other;
+    buf_add_str(&o->fuse, "default_permissions,");
+    buf_add_str(&o->given, "default_permissions,");
+    return 0;
+}
+
+static void apply_privileges(struct options *o)
+{
+    o->flags |= (MS_NOSUID | MS_NODEV) & ~(o->asks.allowed & ~o->asks.forbidden);
+    buf_add_str(&o->fuse, o->flags & MS_NOSUID ? "nosuid," : "suid,");
+    buf_add_str(&o->fuse, o->flags & MS_NODEV ? "nodev," : "dev,");
+}
+
 static enum mount_mode mode_of(const struct options *o)
 {
     if (o->asks.writebehind)
@@ -718,7 +772,7 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
 {
     int first;
 
-    *out = (struct options){.uid = getuid(), .gid = getgid(), .flags = MS_NOSUID | MS_NODEV};
+    *out = (struct options){.uid = getuid(), .gid = getgid()};
     cli_apply_presets(kvfs_options, out);
     first = parse_flags(argc, argv, out, err);
     if (first < 0)
@@ -751,18 +805,9 @@ int options_parse(int argc, char **argv, struct options *out, struct err *err)
     if (out->hard_ms != 0 && out->hard_ms < out->timeout_ms)
         return err_set(err, -EINVAL, "option hard: must be at least the timeout, %g seconds",
                        out->timeout_ms / 1000.0);
-    if (out->noacl && out->default_permissions && !out->remount)
-        return err_set(err, -EINVAL,
-                       "option noacl cannot be combined with default_permissions or allow_other: "
-                       "the kernel needs a file's ACL to check permissions");
-    if (out->no_permissions && out->default_permissions && !out->remount)
-        return err_set(err, -EINVAL,
-                       "option no_permissions cannot be combined with default_permissions or "
-                       "allow_other");
-    if (out->allow_idmap && (!out->default_permissions || out->allow_root) && !out->remount)
-        return err_set(err, -EINVAL,
-                       "option allow_idmap needs allow_other or default_permissions, and excludes "
-                       "allow_root: only the kernel can check a mapped user's permissions");
+    if (!out->remount && apply_permissions(out, err) < 0)
+        return -EINVAL;
+    apply_privileges(out);
     out->policy = policy_of(mode_of(out));
     out->config = argv[first];
     out->mountpoint = argv[first + 1];

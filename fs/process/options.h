@@ -30,13 +30,17 @@ struct options {
     enum overwrite_mode overwrite;
     struct policy policy;
     bool is_standby; /* it waits for a tree that another mount holds */
-    bool local_lock, noacl, default_permissions, no_permissions, allow_root, allow_idmap, async_dio;
+    bool local_lock, noacl, async_dio;
+    bool default_permissions, no_permissions, allow_other, allow_root, allow_idmap;
+    bool lacks_checks; /* of a worker: its supervisor has mounted without default_permissions */
     unsigned max_threads, max_names;
     unsigned max_outage_threads; /* 0: no more than max_threads, which the user has set */
     uint64_t memory_len; /* 0: that of the machine or cgroup */
     bool read_one, remount, restart;
-    struct { /* as given, from which options.c derives the policy */
+    struct { /* as given, from which options.c derives the policy and flags */
         bool nocto, cto, writebehind, exclusive, atomic, dirsync;
+        /* MS_NOSUID and MS_NODEV, as in allow_suid, in nosuid, and in suid */
+        uint64_t allowed, forbidden, lifted;
     } asks;
     unsigned long flags; /* of mount(2) */
     char *token_file;  /* absolute; NULL: the one that the configuration names */

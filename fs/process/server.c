@@ -154,9 +154,7 @@ static int make_core(struct server *s)
         .shows_snapshot = s->opts->snapshot.len > 0,
         .state = s->state,
         .policy = s->opts->policy,
-        .permissions = s->opts->default_permissions ? PERMISSIONS_BY_KERNEL
-                       : s->opts->no_permissions    ? PERMISSIONS_IGNORED
-                                                    : PERMISSIONS_BY_MOUNT,
+        .checks_permissions = !s->opts->no_permissions,
         .max_names = s->opts->max_names,
         .hard_ms = s->opts->hard_ms,
         .writeback = {.delay_ms = choose_delay_ms(s->opts),

@@ -234,6 +234,10 @@ int worker_run(struct options *opts, struct err *why)
     if (w.server.role != WORKER_FIRST && !opts->foreground)
         log_to_syslog();
     err = m.text[0] != '\0' ? options_set_token_file(opts, m.text, why) : 0;
+    if (err == 0 && opts->lacks_checks) /* Only for 0.11.0: later supervisors mount with them. */
+        err = err_set(why, -EOPNOTSUPP,
+                      "this release leaves permission checks to the kernel, which cannot turn "
+                      "them on for an existing mount; unmount and mount again");
     if (err == 0)
         err = start(&w, why);
     if (err < 0)

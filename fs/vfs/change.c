@@ -154,7 +154,7 @@ int change_store(struct fs *fs, struct caller *who, struct inode *in, enum reach
                  const struct record_change *change)
 {
     bool checks =
-        fs->permissions != PERMISSIONS_IGNORED && reach != REACH_HANDLE && !caller_is_root(who);
+        fs->checks_permissions && reach != REACH_HANDLE && !caller_is_root(who);
     struct meta known = inode_attrs(fs->inodes, in).meta;
     struct changing c = {.fs = fs,
                          .in = in,

@@ -41,7 +41,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
                       .policy = opts->policy,
                       .state = opts->state,
                       .hard_ms = opts->hard_ms,
-                      .permissions = opts->permissions,
+                      .checks_permissions = opts->checks_permissions,
                       .max_value_size = cluster_config(opts->cluster)->max_value_size};
     pthread_mutex_init(&fs->root_lock, NULL);
     start_gate_init(&fs->gate, opts->writeback.timeout_ms);
@@ -53,8 +53,6 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     err = inode_table_new(fs->subdir, &root, &fs->inodes);
     if (err == 0)
         note_proposers(fs);
-    if (err == 0 && opts->permissions == PERMISSIONS_BY_MOUNT)
-        inode_table_set_user(fs->inodes, geteuid());
     if (err == 0 && opts->max_names != 0)
         budget_set_max(fs->inodes, opts->max_names);
     if (err == 0 && !fs->policy.trusts_cache)

@@ -50,7 +50,7 @@ struct fs_opts {
     bool read_only;
     bool shows_snapshot; /* the mount's root is SNAPFS_ROOT, and no live key is used */
     struct policy policy;    /* the cluster's fence and key cache must match it */
-    enum permissions permissions;
+    bool checks_permissions; /* the kernel does, and the mount refuses what outdated rights allow */
     unsigned max_names;      /* the budget of inodes (budget.h); 0: the default */
     uint32_t hard_ms;        /* for how long calls wait through an outage; 0: they do not */
     struct writeback_opts writeback;
@@ -89,6 +89,8 @@ bool fs_forget(struct fs *fs, uint64_t id, uint64_t nlookup); /* true: it was th
 int fs_getattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h, struct stat *out);
 /* access(2) and chdir(2), which come here only if the kernel does not check permissions. */
 int fs_access(struct fs *fs, struct caller *who, uint64_t id, int mask);
+/* True if the caller owns the inode, also by what the kernel has been told. Never blocks. */
+bool fs_is_owner(struct fs *fs, const struct caller *who, uint64_t id);
 /* size: UINT64_MAX leaves it alone. h: as above. */
 int fs_setattr(struct fs *fs, struct caller *who, uint64_t id, struct handle *h,
                const struct attr_change *ch, uint64_t size, struct stat *out);

@@ -387,31 +387,6 @@ static int read_xattrs(struct snapfs *s, struct caller *who, uint64_t id, struct
     return err < 0 ? err : out->err;
 }
 
-struct xattrs_of {
-    struct snapfs *s;
-    uint64_t id;
-};
-
-static int read_xattrs_of(void *arg, struct caller *who, struct buf *out)
-{
-    const struct xattrs_of *of = arg;
-
-    return read_xattrs(of->s, who, of->id, out);
-}
-
-int snapfs_access(struct snapfs *s, struct caller *who, uint64_t id, int wanted)
-{
-    struct xattr_source xattrs = {read_xattrs_of, &(struct xattrs_of){s, id}};
-    struct snapfs_item it;
-    int err;
-
-    if (s->fs->permissions != PERMISSIONS_BY_MOUNT)
-        return 0;
-    err = snapfs_item(s, id, &it);
-    buf_fini(&it.key);
-    return err < 0 ? err : rights_check(who, &it.found.meta, wanted, xattrs);
-}
-
 int snapfs_getxattr(struct snapfs *s, struct caller *who, uint64_t id, const char *name,
                     struct buf *out)
 {

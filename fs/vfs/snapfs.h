@@ -38,7 +38,6 @@ int snapfs_lookup(struct snapfs *s, struct caller *who, uint64_t parent, const c
                   struct fs_entry *out);
 void snapfs_forget(struct snapfs *s, uint64_t id, uint64_t nlookup);
 int snapfs_getattr(struct snapfs *s, uint64_t id, struct stat *out);
-int snapfs_access(struct snapfs *s, struct caller *who, uint64_t id, int wanted); /* access.h */
 int snapfs_readlink(struct snapfs *s, struct caller *who, uint64_t id, struct buf *out);
 int snapfs_getxattr(struct snapfs *s, struct caller *who, uint64_t id, const char *name,
                     struct buf *out);

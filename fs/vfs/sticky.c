@@ -15,9 +15,7 @@ struct sticky_guard sticky_guard_of(struct fs *fs, const struct caller *who, con
 {
     struct meta dir = inode_attrs(fs->inodes, n->dir).meta;
 
-    if (fs->permissions == PERMISSIONS_IGNORED || !(dir.mode & S_ISVTX) ||
-        (fs->permissions == PERMISSIONS_BY_MOUNT ? rights_of_owner(who, &dir)
-                                                 : caller_is_root(who)))
+    if (!fs->checks_permissions || !(dir.mode & S_ISVTX) || caller_is_root(who))
         return (struct sticky_guard){.rule = STICKY_ANY_OWNER};
     if (who->is_mapped)
         return (struct sticky_guard){STICKY_CHECKED, checked_owner(fs, buf_span(&n->file))};

@@ -138,7 +138,7 @@ static struct inode *keep(struct world *w, const char *key, uint64_t version)
     struct inode *in = inode_of(w, key, version);
 
     (void)inode_update(w->inodes, in, span_str(key), &found, &mark);
-    (void)kernel_grant_attrs(w->inodes, in, &found);
+    (void)kernel_grant_attrs(w->inodes, in, &(struct cache_mark){0}, &found);
     (void)kernel_grant_name(w->inodes, in, &mark, SOURCE_FEED);
     return in;
 }

@@ -336,7 +336,7 @@ static void the_second_creator_does_not_write_to_a_file_whose_acl_denies_that(vo
     struct fs_entry e;
     struct span value;
 
-    a->fs->permissions = PERMISSIONS_BY_KERNEL;
+    a->fs->checks_permissions = true;
     /* In the user's own directory, only the first commit stores the name. */
     assert_int_equal(fs_mkdir(a->fs, &a->user, 1, "home", 0755, &e), 0);
     assert_int_equal(fs_create(a->fs, &a->user, e.id, "f", 0644, O_RDWR | O_CREAT, &e, &mine), 0);

@@ -712,7 +712,7 @@ static void in_a_sticky_directory_a_user_cannot_delete_what_has_replaced_their_f
     struct mounted *a = &w->a, *b = &w->b;
     struct fs_entry here, there, e;
 
-    a->fs->permissions = PERMISSIONS_BY_KERNEL;
+    a->fs->checks_permissions = true;
     assert_int_equal(fs_mkdir(a->fs, &a->root, 1, "tmp", 01777, &here), 0);
     assert_int_equal(fs_mknod(a->fs, &a->user, here.id, "f", S_IFREG | 0644, 0, &e), 0);
     assert_int_equal(look(b, 1, "tmp", &there), 0);

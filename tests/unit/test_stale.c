@@ -316,7 +316,7 @@ static void a_recent_refusal_grants_no_rights(void **state)
     uint64_t here, there;
     struct stat st;
 
-    a->fs->permissions = PERMISSIONS_BY_KERNEL;
+    a->fs->checks_permissions = true;
     mounted_close(b, mounted_create(b, "f", 0666, O_WRONLY, &there));
     mounted_close(a, mounted_open(a, "f", O_RDONLY, &here));
     assert_int_equal(fs_setattr(b->fs, &b->root, there, NULL, &protect, UINT64_MAX, &st), 0);

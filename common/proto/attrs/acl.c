@@ -35,31 +35,6 @@ bool acl_is_valid(struct span acl)
            (!(tags & NAMED_TAGS) || (tags & ACL_MASK));
 }
 
-/* The mode stands for the mask and for the others, since it may be newer. */
-bool acl_permits(struct span acl, uint32_t mode, uint32_t gid, struct acl_user user,
-                 unsigned wanted)
-{
-    struct cursor c = cursor_of(acl);
-    bool is_in_a_group = false;
-
-    (void)cursor_u32(&c);
-    while (cursor_left(&c) > 0) {
-        unsigned tag = cursor_u16(&c), perm = cursor_u16(&c);
-        uint32_t id = cursor_u32(&c);
-        bool grants = (perm & mode >> 3 & wanted) == wanted;
-
-        if (tag == ACL_USER && id == user.uid)
-            return grants;
-        if ((tag == ACL_GROUP_OBJ || tag == ACL_GROUP) &&
-            user.is_member(user.arg, tag == ACL_GROUP ? id : gid)) {
-            if (grants)
-                return true;
-            is_in_a_group = true;
-        }
-    }
-    return !is_in_a_group && (mode & wanted) == wanted;
-}
-
 /*
  * Returns the offset of the permissions that stand for a class of the mode: 0 for others, 1 for the
  * group, 2 for the owner. The entry before the last is the mask, or else the owning group.

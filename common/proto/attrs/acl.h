@@ -1,6 +1,6 @@
 /*
  * acl.h - POSIX access control lists, in the extended attributes through which Linux passes them.
- * Mounts enforce them; writers keep them in step with the mode, and apply inheritance. Pure.
+ * The kernel enforces them; writers keep them in step with the mode, and apply inheritance. Pure.
  *
  * The functions edit a list of attributes (attr_list.h).
  */
@@ -14,14 +14,6 @@
 
 bool acl_is_valid(struct span acl);
 
-struct acl_user {
-    uint32_t uid;
-    bool (*is_member)(const void *arg, uint32_t group);
-    const void *arg;
-};
-/* True if a valid ACL grants all of the bits `wanted` to a user who does not own the file. */
-bool acl_permits(struct span acl, uint32_t mode, uint32_t gid, struct acl_user user,
-                 unsigned wanted);
 /*
  * Sets the access ACL, which must be valid, and the permission bits of *mode. An ACL that says no
  * more than those is not stored. 0, -ENOSPC or -ENOMEM.
