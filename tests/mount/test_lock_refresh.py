@@ -85,9 +85,10 @@ def test_an_open_file_without_a_quorum_fails_its_read_and_not_the_lock(make_clus
     assert os.pread(other.fileno(), 4, 0) == b"data"
 
 
-@pytest.mark.parametrize("name", ["lock.mdb", "db/lock.mdb", "data.mdb-lock"])
+@pytest.mark.parametrize("name", ["lock.mdb", "db/lock.mdb", "data.mdb-lock", "index.lmdb-lock", "features-lock",
+                                  "db/mdbx.lck", "cache.db-lck"])
 def test_lmdb_gets_one_mount_at_a_time(mount, make_mount, stack, name):
-    """LMDB tries for byte 0 of its lock file exclusively, and then shares it."""
+    """LMDB and libmdbx try for byte 0 of their lock file exclusively, and then share it."""
     other = make_mount()
     (mount.path / "db").mkdir()
     here = opened(stack, mount.path / name, "w+b")
