@@ -25,6 +25,7 @@ static struct meta settle(const struct attr_defaults *d, struct meta m, bool dir
     uint32_t type = m.mode & S_IFMT;
 
     if (m.mode == 0) {
+        m.has_defaults = true;
         m.mode = (dir ? 0777u : 0666u) & ~d->umask;
         m.uid = d->uid;
         m.gid = d->gid;
@@ -117,9 +118,9 @@ struct meta meta_new(uint32_t mode, uint64_t rdev, uint32_t uid, uint32_t gid, i
 
 void meta_to_record(const struct meta *m, struct record *r)
 {
-    r->mode = m->mode;
-    r->uid = m->uid;
-    r->gid = m->gid;
+    r->mode = m->has_defaults ? 0 : m->mode;
+    r->uid = m->has_defaults ? 0 : m->uid;
+    r->gid = m->has_defaults ? 0 : m->gid;
     r->rdev = m->ino | m->rdev;
     r->mtime_ns = m->mtime_ns;
     r->ctime_ns = m->ctime_ns;
@@ -194,6 +195,8 @@ void attr_change_add(struct attr_change *ch, const struct attr_change *next)
 
 void meta_apply(struct meta *m, const struct attr_change *ch)
 {
+    if (ch->set & (CHANGE_MODE | CHANGE_UID | CHANGE_GID))
+        m->has_defaults = false;
     if (ch->set & CHANGE_MODE)
         m->mode = (m->mode & S_IFMT) | (ch->mode & 07777u);
     else if (ch->set & (CHANGE_UID | CHANGE_GID))

@@ -34,6 +34,7 @@ struct meta {
     uint32_t mode, uid, gid; /* mode includes the type */
     uint32_t n_links;        /* 0 counts as 1 */
     uint16_t n_uploads;      /* by which st_ino is shown; normally that of the generation */
+    bool has_defaults;       /* the key has no mode and owner, so these are the mount's defaults */
     uint64_t rdev, size;
     uint64_t hole_len; /* at least this many bytes of size take no space */
     uint64_t ino;      /* st_ino, kept through renames; 0: it has that of its path */
@@ -82,7 +83,7 @@ struct meta meta_of_entry(const struct attr_defaults *d, const struct entry *e, 
 struct meta meta_of_implicit_dir(const struct attr_defaults *d, int64_t when_ns);
 /* Attributes of a new file or directory, with an st_ino of its own. rdev: of a device. */
 struct meta meta_new(uint32_t mode, uint64_t rdev, uint32_t uid, uint32_t gid, int64_t now_ns);
-/* Writes all attributes but the size into a record. */
+/* Writes all attributes but the size into a record, which gets none of the mount's defaults. */
 void meta_to_record(const struct meta *m, struct record *r);
 /* path_ino: attr_st_ino() of its key, shown if it has no number of its own. */
 uint64_t meta_st_ino(const struct meta *m, uint64_t path_ino);

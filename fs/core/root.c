@@ -140,6 +140,7 @@ static int root_edit(void *ctx, const struct record *cur, struct value cur_value
     if (record_is_live(cur) && !has_attributes(e->fs, cur))
         return -EEXIST;
     e->result.mtime_ns = e->result.ctime_ns;
+    e->result.has_defaults = false; /* only its mode tells the record from a user's file */
     meta_to_record(&e->result, &next->rec);
     return 0;
 }
