@@ -19,13 +19,13 @@ static void add_conflict(void *arg, const struct conflict *c)
     json_end(j, '}');
 }
 
-void cache_report_json(struct json *j, struct cluster *c)
+void cache_report_json(struct json *j, struct cluster *c, bool shows_keys)
 {
     struct keycache_status s;
 
     field_begin(j, "write_behind", '{');
     field_begin(j, "conflicts", '[');
-    s = cluster_cache_status(c, add_conflict, j);
+    s = cluster_cache_status(c, shows_keys ? add_conflict : NULL, j);
     json_end(j, ']');
     field_number(j, "n_conflicts", s.n_conflicts);
     field_number(j, "n_keys", s.n_keys);
@@ -33,8 +33,9 @@ void cache_report_json(struct json *j, struct cluster *c)
     field_number(j, "age_ms", s.age_us / 1000);
     if (s.err < 0)
         field_text(j, "last_error",
-                   s.why.msg[0] != 0 && json_is_utf8(span_str(s.why.msg)) ? s.why.msg
-                                                                          : strerror(-s.err));
+                   shows_keys && s.why.msg[0] != 0 && json_is_utf8(span_str(s.why.msg))
+                       ? s.why.msg
+                       : strerror(-s.err));
     json_end(j, '}');
 }
 

@@ -73,7 +73,7 @@ void locks_guard(struct locks *ls, struct caller *who, const struct handle *h);
 int locks_check(struct locks *ls, const struct handle *h);
 struct lock_manager *locks_manager(struct locks *ls); /* borrowed; NULL if ls is */
 /* Appends the text of .kvfs/locks. Blocks for a few seconds at most. */
-void locks_report(void *locks, struct buf *out);
+void locks_report(void *locks, bool shows_names, struct buf *out);
 /* True if done() has returned for every call of locks_acquire(). */
 bool locks_are_idle(const struct locks *ls);
 /* For a hand-over, while no call is under way. False: a release still awaits its data. */

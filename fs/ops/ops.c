@@ -200,11 +200,19 @@ static void on_statfs(fuse_req_t req, fuse_ino_t ino)
     fuse_reply_statfs(req, &st);
 }
 
+/* Identifies the caller of a request that is not counted as a call. */
+static struct caller identify(fuse_req_t req)
+{
+    const struct fuse_ctx *ctx = fuse_req_ctx(req);
+
+    return (struct caller){
+        .uid = ctx->uid, .pid = ctx->pid, .is_mapped = mount_of(req)->idmap == IDMAP_ON};
+}
+
 static void reply_reload(fuse_req_t req, bool begins)
 {
     struct mount *m = mount_of(req);
-    const struct fuse_ctx *ctx = fuse_req_ctx(req);
-    struct caller who = {.uid = ctx->uid, .pid = ctx->pid, .is_mapped = m->idmap == IDMAP_ON};
+    struct caller who = identify(req);
     struct reload_status status;
     int err = -ENOSYS;
 
@@ -218,9 +226,12 @@ static void reply_reload(fuse_req_t req, bool begins)
 
 static void reply_withheld(fuse_req_t req)
 {
+    struct caller who = identify(req);
     struct withheld_files files;
 
     report_withheld(mount_of(req)->fs, &files);
+    if (!report_shows_names(&who))
+        files = (struct withheld_files){.n = files.n, .names = "only root can see their names"};
     fuse_reply_ioctl(req, 0, &files, sizeof(files));
 }
 

@@ -174,11 +174,11 @@ static int make_text(struct control *c, const struct caller *who, const struct i
     else if (it->fixed == FIXED_VERSION)
         buf_add_str(out, KVFS_VERSION "\n");
     else if (it->fixed == FIXED_STATUS)
-        report_status(&c->opts.source, out);
+        report_status(&c->opts.source, report_shows_names(who), out);
     else if (it->fixed == FIXED_METRICS)
         report_metrics(&c->opts.source, out);
     else if (it->fixed == FIXED_LOCKS)
-        c->opts.report_locks(c->opts.locks, out);
+        c->opts.report_locks(c->opts.locks, report_shows_names(who), out);
     else if (it->fixed == FIXED_ACTIVITY)
         report_activity(&c->opts.source, who, out);
     else
@@ -290,10 +290,10 @@ static int lookup_fixed(struct control *c, const char *name, struct fs_entry *ou
 }
 
 /* True if the prefix is a directory in the mount, or if that cannot be found out and nobody wants
- * to read the name as a file. */
+ * to read the name as a file. A caller who may see no names finds nothing out. */
 static bool shows_as_dir(struct control *c, struct caller *who, struct span prefix)
 {
-    int got = fs_has_dir(c->opts.source.fs, who, prefix);
+    int got = report_shows_names(who) ? fs_has_dir(c->opts.source.fs, who, prefix) : -EACCES;
 
     return got > 0 || (got < 0 && !has_wish(c, who, prefix));
 }

@@ -26,7 +26,7 @@ struct control;
 
 struct control_opts { /* all borrowed */
     struct report_source source;
-    void (*report_locks)(void *locks, struct buf *out);
+    void (*report_locks)(void *locks, bool shows_names, struct buf *out);
     void *locks;
 };
 int control_new(const struct control_opts *opts, struct control **out);

@@ -83,13 +83,13 @@ void report_withheld(struct fs *fs, struct withheld_files *out)
     }
 }
 
-static void add_files(struct json *j, struct fs *fs)
+static void add_files(struct json *j, struct fs *fs, bool shows_names)
 {
     struct file_usage u;
 
     field_begin(j, "files", '{');
     field_begin(j, "dirty", '[');
-    u = report_files(fs, j);
+    u = report_files(fs, shows_names ? j : NULL);
     json_end(j, ']');
     field_number(j, "n_dirty", u.n_dirty);
     field_number(j, "dirty_bytes", u.dirty_bytes);
@@ -123,7 +123,7 @@ static void add_calls(struct json *j, struct callers *callers)
 
 /* --- all of it -------------------------------------------------------------------------------- */
 
-void report_status(const struct report_source *src, struct buf *out)
+void report_status(const struct report_source *src, bool shows_names, struct buf *out)
 {
     const struct layout *l = cluster_layout(src->fs->cluster);
     struct json j = {.out = out};
@@ -140,9 +140,9 @@ void report_status(const struct report_source *src, struct buf *out)
     }
     json_end(&j, ']');
     peers_json_ring(&j, l);
-    add_files(&j, src->fs);
+    add_files(&j, src->fs, shows_names);
     if (src->fs->policy.defers_changes)
-        cache_report_json(&j, src->fs->cluster);
+        cache_report_json(&j, src->fs->cluster, shows_names);
     add_calls(&j, src->callers);
     if (src->restarts != NULL) {
         field_begin(&j, "restart", '{');

@@ -22,8 +22,17 @@ struct file_usage {
 /* Counts the open files and the dirty ones. Lists the first dirty ones in `dirty`, unless NULL. */
 struct file_usage report_files(struct fs *fs, struct json *dirty);
 
+/*
+ * True if the caller may see the names of all files. Only the kernel knows which directories a
+ * user may search, so the others see no names at all.
+ */
+static inline bool report_shows_names(const struct caller *viewer)
+{
+    return caller_owns_mount(viewer);
+}
+
 /* Appends JSON and a newline, for people who look for a fault. */
-void report_status(const struct report_source *src, struct buf *out);
+void report_status(const struct report_source *src, bool shows_names, struct buf *out);
 /* Appends the counters and gauges in the Prometheus text format. */
 void report_metrics(const struct report_source *src, struct buf *out);
 

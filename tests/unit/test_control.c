@@ -149,6 +149,8 @@ static void files_that_are_not_stored_are_shown(void **state)
     (void)state;
     assert_int_equal(fs_create(w->fs, &w->who, 1, "f", 0644, O_WRONLY | O_CREAT, &e, &h), 0);
     assert_int_equal(fs_write(w->fs, &w->who, h, 0, span_str("12345"), false), 0);
+    assert_text_has(w, "status", "\"dirty\":[],\"n_dirty\":1"); /* others see no names */
+    w->who.uid = 0;
     assert_text_has(w, "status",
                     "\"dirty\":[{\"key\":\"f\",\"size\":5}],\"n_dirty\":1,\"dirty_bytes\":5");
     assert_text_has(w, "metrics", "kvfs_dirty_bytes 5\n");
