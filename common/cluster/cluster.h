@@ -23,6 +23,7 @@ struct cluster;
 struct cluster_opts {
     const struct config *cfg; /* borrowed */
     struct membership *membership; /* borrowed; NULL: its own, which starts from cfg */
+    uint64_t cluster_id;      /* for its own membership, in place of that of cfg; 0: none */
     unsigned n_threads;       /* 0: a few, depending on the number of processors */
     struct workers *workers;  /* borrowed; for large answers (transport_http.h); may be NULL */
     const struct credentials *credentials; /* borrowed; NULL: no TLS and no token */

@@ -311,3 +311,11 @@ const struct credential_set *credentials_get(const struct credentials *c)
 
     return c != NULL ? &atomic_load(&c->current)->set : &none;
 }
+
+struct listener_trust credentials_listeners(const struct credentials *c)
+{
+    const struct credential_set *now = credentials_get(c);
+    bool is_anonymous = c != NULL && now->authorization == NULL && now->mode < TLS_PREFER;
+
+    return is_anonymous ? c->opts.listeners : (struct listener_trust){0};
+}

@@ -7,12 +7,22 @@
 #ifndef KVFS_COMMON_TRANSPORT_CREDENTIALS_H
 #define KVFS_COMMON_TRANSPORT_CREDENTIALS_H
 
+#include <sys/types.h>
 #include <time.h>
 
 #include "common/ring/config.h"
 
 struct credentials;
 struct identity;
+
+/*
+ * Any user can listen on a free loopback port, and pose as a node to a client that has neither a
+ * token nor TLS. If is_limited, that trusts only root's listeners, its own user's and this one's.
+ */
+struct listener_trust {
+    bool is_limited;
+    uid_t service_uid;
+};
 
 /* Everything is borrowed until credentials_close(). */
 struct credentials_opts {
@@ -23,6 +33,7 @@ struct credentials_opts {
     bool no_reload;
     const char *label; /* the header line Kvfs-Client, or NULL; copied */
     int64_t signature; /* of that label */
+    struct listener_trust listeners;
 };
 
 /* Immutable. A reload publishes a new one, so its address identifies its contents. */
@@ -42,5 +53,7 @@ int credentials_open(const struct credentials_opts *opts, struct credentials **o
 void credentials_close(struct credentials *c); /* accepts NULL */
 /* Valid until credentials_close(). Any thread; lock-free. For NULL: no TLS and no token. */
 const struct credential_set *credentials_get(const struct credentials *c);
+/* Returns whose listeners are trusted with the present token and TLS mode. Any thread. */
+struct listener_trust credentials_listeners(const struct credentials *c);
 
 #endif

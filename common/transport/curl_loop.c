@@ -40,12 +40,34 @@ static int on_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *pe
     return 0;
 }
 
+/* -ENOKEY: somebody who is not trusted listens at this address, or the kernel does not say who. */
+static int check_listener(struct curl_loop *c, const struct sockaddr *address)
+{
+    struct listener_trust trust = credentials_listeners(c->credentials);
+    uid_t owner;
+    int err;
+
+    if (!trust.is_limited || !socket_address_is_loopback(address))
+        return 0;
+    err = c->owners == NULL ? socket_owners_open(&c->owners) : 0;
+    if (err == 0)
+        err = socket_owners_find_listener(c->owners, address, &owner);
+    if (err < 0)
+        return err == -ENOSYS ? -ENOKEY : err;
+    return owner == 0 || owner == geteuid() || owner == trust.service_uid ? 0 : -ENOKEY;
+}
+
 static curl_socket_t on_open(void *arg, curlsocktype purpose, struct curl_sockaddr *addr)
 {
     struct transfer *t = arg;
-    int fd = socket(addr->family, addr->socktype | SOCK_CLOEXEC, addr->protocol);
+    int err = check_listener(t->curl, &addr->addr), fd;
 
     (void)purpose;
+    if (err < 0) {
+        t->open_err = t->open_err == -ENOKEY ? -ENOKEY : err; /* of a name's several addresses */
+        return CURL_SOCKET_BAD;
+    }
+    fd = socket(addr->family, addr->socktype | SOCK_CLOEXEC, addr->protocol);
     if (fd < 0) {
         t->open_err = -errno;
         return CURL_SOCKET_BAD;
@@ -420,4 +442,5 @@ void curl_loop_fini(struct curl_loop *c)
         curl_multi_cleanup(c->multi); /* closes the connections, by on_close() */
     loop_fini(&c->loop);
     sockets_fini(&c->sockets);
+    socket_owners_close(c->owners);
 }

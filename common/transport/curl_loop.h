@@ -7,6 +7,7 @@
 
 #include <curl/curl.h>
 
+#include "common/host/socket_owner.h"
 #include "common/io/loop.h"
 #include "common/io/sockets.h"
 #include "common/transport/credentials.h"
@@ -27,6 +28,7 @@ struct curl_loop {
     struct sockets sockets;
     struct timer timer; /* curl's */
     const struct credentials *credentials; /* may be NULL */
+    struct socket_owners *owners;          /* NULL until a listener has to be checked */
 };
 
 /* The owner of an easy handle. ended() is called on the loop when the transfer has ended. */

@@ -26,7 +26,7 @@ enum worker_role { WORKER_FIRST, WORKER_RELOADED, WORKER_RESTARTED };
 
 enum ipc_type {
     /* To the worker. Each comment begins with the fields that the message uses, if any. */
-    IPC_START,     /* role, restarts; text: the token file's path, if an option names one */
+    IPC_START,     /* role, restarts, cluster_id; text: the token file's path, if an option has it */
     IPC_SERVE,     /* device. No other worker uses the memory files any more. */
     IPC_HAND_OVER, /* the next worker is ready */
     /* In both directions: */
@@ -38,6 +38,7 @@ enum ipc_type {
     IPC_WANTS_RELOAD,
     IPC_HANDED_OVER,
     IPC_STOPPED, /* the worker has shut down, after a signal or an unmount */
+    IPC_BOUND,   /* cluster_id, which all later workers must use */
 };
 
 struct ipc_message {

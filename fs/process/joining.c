@@ -61,12 +61,25 @@ static int bind_snapshot(struct joining *j, struct err *why)
     return err < 0 ? err_set(why, err, "option snapshot: %s", who.why.msg) : 0;
 }
 
+/* Other clients follow the majority of the nodes, even to a new cluster on empty disks. */
+static void bind_cluster(struct joining *j)
+{
+    struct health *health = cluster_health(j->mount->fs->cluster);
+    uint64_t id = health_cluster(health);
+
+    health_pin_cluster(health, id);
+    if (j->on_bound != NULL)
+        j->on_bound(id);
+}
+
 static int join(struct joining *j, uint32_t timeout_ms, struct err *why)
 {
     int err = await_quorum(j, timeout_ms, why);
 
-    if (err == 0)
-        err = tree_hold_take(j->hold, why);
+    if (err < 0)
+        return err;
+    bind_cluster(j);
+    err = tree_hold_take(j->hold, why);
     return err < 0 ? err : load_root(j, why);
 }
 

@@ -9,11 +9,12 @@
 #include "common/base/bg_task.h"
 #include "fs/process/tree_hold.h"
 
-/* The caller sets the first three, which are borrowed, and zeroes the rest. */
+/* The caller sets the first four, which are borrowed, and zeroes the rest. */
 struct joining {
     const struct options *opts;
     struct mount *mount;
     struct tree_hold *hold;
+    void (*on_bound)(uint64_t cluster_id); /* the mount will use no other; any thread; may be NULL */
 
     struct bg_task task;
     int logged_err;

@@ -2,6 +2,7 @@
 #include "fs/process/server.h"
 
 #include <assert.h>
+#include <pwd.h>
 
 #include "common/activity/actor.h"
 #include "common/base/log.h"
@@ -19,6 +20,16 @@
 
 /* --- the cluster --- */
 
+/* Returns the user as whom the package runs the nodes, or else root. */
+static uid_t find_service_uid(void)
+{
+    struct passwd entry, *found = NULL;
+    char strings[4096];
+
+    (void)getpwnam_r("kvfs", &entry, strings, sizeof(strings), &found);
+    return found != NULL ? found->pw_uid : 0;
+}
+
 int server_load_credentials(struct server *s, struct err *why)
 {
     struct credentials_opts opts = {.cfg = s->cfg, .token_file = s->opts->token_file};
@@ -27,6 +38,8 @@ int server_load_credentials(struct server *s, struct err *why)
 
     opts.signature = label_write(CLIENT_MOUNT, at, label);
     opts.label = label;
+    if (s->cfg->cluster_id == 0)
+        opts.listeners = (struct listener_trust){true, find_service_uid()};
     /* A file that the mount hides would be reloaded from kvfs, where any writer can replace it. */
     opts.no_reload = mountpoint_covers(at, s->cfg->absolute_path) ||
                      mountpoint_covers(at, s->cfg->tls.ca_file) ||
@@ -62,6 +75,7 @@ static void stop_guests(void *feeding, void (*idle)(void *arg), void *idle_arg)
 static int open_cluster(struct server *s, struct err *why)
 {
     struct cluster_opts opts = {.cfg = s->cfg,
+                                .cluster_id = s->cluster_id,
                                 .credentials = s->credentials,
                                 .workers = s->workers,
                                 .timeout_ms = s->opts->timeout_ms,
@@ -207,7 +221,8 @@ static int open_components(struct server *s, struct err *why)
 
     if (err < 0)
         return explain(err, why);
-    s->joining = (struct joining){.opts = s->opts, .mount = &s->mount, .hold = &s->hold};
+    s->joining = (struct joining){
+        .opts = s->opts, .mount = &s->mount, .hold = &s->hold, .on_bound = s->on_bound};
     spool_set_workers(s->workers);
     err = open_cluster(s, why);
     return err < 0 ? err : explain(make_core(s), why);

@@ -31,6 +31,8 @@ struct server {
     enum worker_role role;     /* WORKER_FIRST in a standalone process too */
     struct state_table *state; /* NULL except in a worker, as is restarts */
     const struct restarts *restarts;
+    uint64_t cluster_id;                   /* that an earlier worker was bound to; 0: none */
+    void (*on_bound)(uint64_t cluster_id); /* as in struct joining */
 
     enum server_phase phase;
     struct credentials *credentials;

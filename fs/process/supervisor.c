@@ -63,6 +63,7 @@ struct supervisor {
     pid_t crashed_pid;    /* a worker that was replaced before it could be reaped */
     pid_t retired_pid;    /* likewise, after it had handed over */
     uint64_t deadline_us; /* for the candidate's start or the worker's exit; 0: none */
+    uint64_t cluster_id;  /* that a worker has joined; 0: none yet */
     struct restarts restarts;
     unsigned n_faults;
     uint64_t fault_us;
@@ -105,7 +106,8 @@ static int start_child(struct supervisor *s, struct child *c, enum worker_role r
                           (const char *)o->given.data,
                           mode,
                           NULL};
-    struct ipc_message start = {.type = IPC_START, .role = role, .restarts = s->restarts};
+    struct ipc_message start = {
+        .type = IPC_START, .role = role, .cluster_id = s->cluster_id, .restarts = s->restarts};
     struct spawn_args args = {.argv = argv, .state_fd = s->state_fd, .requests_fd = s->requests_fd};
 
     c->program = args.program = role == WORKER_RESTARTED
@@ -321,6 +323,9 @@ static int hear_worker(struct supervisor *s)
         break;
     case IPC_STOPPED:
         s->worker.state = CHILD_STOPPED;
+        break;
+    case IPC_BOUND:
+        s->cluster_id = m.cluster_id;
         break;
     default: /* a message type of a later release */
         break;

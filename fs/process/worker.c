@@ -142,6 +142,11 @@ static int await_settings(struct worker *w, struct err *why)
     return 0;
 }
 
+static void on_bound(uint64_t cluster_id)
+{
+    ipc_send(WORKER_FD_IPC, &(struct ipc_message){.type = IPC_BOUND, .cluster_id = cluster_id}, -1);
+}
+
 static int await_connection(struct server *s, struct err *why)
 {
     struct ipc_message m = {.type = IPC_READY,
@@ -230,6 +235,8 @@ int worker_run(struct options *opts, struct err *why)
     stop_with_supervisor();
     crash_guard_install(0); /* the connection must outlive a worker */
     w.server.role = m.role;
+    w.server.cluster_id = m.cluster_id;
+    w.server.on_bound = on_bound;
     w.reload.restarts = m.restarts;
     if (w.server.role != WORKER_FIRST && !opts->foreground)
         log_to_syslog();

@@ -6,6 +6,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "common/host/socket_owner.h"
+
 struct span host_name(struct span authority)
 {
     size_t len = authority.len;
@@ -50,20 +52,4 @@ bool host_is_loopback(struct span name)
                socket_address_is_loopback((const struct sockaddr *)&v6);
     return inet_pton(AF_INET, text, &v4.sin_addr) == 1 &&
            socket_address_is_loopback((const struct sockaddr *)&v4);
-}
-
-bool socket_address_is_loopback(const struct sockaddr *address)
-{
-    struct sockaddr_in6 v6;
-    struct sockaddr_in v4;
-
-    if (address->sa_family == AF_INET) {
-        memcpy(&v4, address, sizeof(v4));
-        return ntohl(v4.sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
-    }
-    if (address->sa_family != AF_INET6)
-        return false;
-    memcpy(&v6, address, sizeof(v6));
-    return IN6_IS_ADDR_LOOPBACK(&v6.sin6_addr) ||
-           (IN6_IS_ADDR_V4MAPPED(&v6.sin6_addr) && v6.sin6_addr.s6_addr[12] == IN_LOOPBACKNET);
 }

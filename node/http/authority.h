@@ -14,6 +14,5 @@ struct span host_below(struct span name, struct span domain);
 bool host_is_named_in(struct span name, const char *authority);
 /* True for "localhost", a name below it, and a loopback address; IPv6 has brackets. */
 bool host_is_loopback(struct span name);
-bool socket_address_is_loopback(const struct sockaddr *address);
 
 #endif

@@ -19,8 +19,8 @@
 #include "common/activity/actor.h"
 #include "common/base/buf.h"
 #include "common/base/clock.h"
+#include "common/host/socket_owner.h"
 #include "node/http/response.h"
-#include "node/http/socket_owner.h"
 
 struct conns;
 struct conn;

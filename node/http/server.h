@@ -22,10 +22,10 @@
 #include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/host/socket_owner.h"
 #include "common/transport/credentials.h"
 #include "node/http/framing.h"
 #include "node/http/response.h"
-#include "node/http/socket_owner.h"
 
 struct listener;
 struct server;

@@ -2,12 +2,15 @@
  * socket_owner.h - asks the kernel which user has opened the other end of a loopback connection.
  * That needs no privileges (sock_diag(7)). Any thread; nothing waits for another process.
  */
-#ifndef KVFS_NODE_HTTP_SOCKET_OWNER_H
-#define KVFS_NODE_HTTP_SOCKET_OWNER_H
+#ifndef KVFS_COMMON_HOST_SOCKET_OWNER_H
+#define KVFS_COMMON_HOST_SOCKET_OWNER_H
 
 #include <sys/types.h>
 
+struct sockaddr;
 struct socket_owners;
+
+bool socket_address_is_loopback(const struct sockaddr *address);
 
 /*
  * 0; -ENOSYS if this kernel or sandbox does not name the owners of sockets; or another -errno if
@@ -15,6 +18,9 @@ struct socket_owners;
  */
 int socket_owners_open(struct socket_owners **out);
 void socket_owners_close(struct socket_owners *o); /* accepts NULL */
+/* Finds who would accept a connection to this loopback address. -ECONNREFUSED: nobody listens. */
+int socket_owners_find_listener(struct socket_owners *o, const struct sockaddr *address,
+                                uid_t *out);
 
 /*
  * fd is an accepted TCP connection. -EREMOTE: it has not come over loopback. -ENOTCONN: the client

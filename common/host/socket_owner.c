@@ -1,5 +1,5 @@
 /* socket_owner.c - looks up one socket by its addresses, over a netlink socket that stays open. */
-#include "node/http/socket_owner.h"
+#include "common/host/socket_owner.h"
 
 #include <errno.h>
 #include <linux/inet_diag.h>
@@ -11,8 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-
-#include "node/http/authority.h"
 
 #define LOOPBACK_INTERFACE 1U /* in every network namespace; finds sockets bound to it as well */
 
@@ -26,6 +24,22 @@ union address {
     struct sockaddr_in v4;
     struct sockaddr_in6 v6;
 };
+
+bool socket_address_is_loopback(const struct sockaddr *address)
+{
+    struct sockaddr_in6 v6;
+    struct sockaddr_in v4;
+
+    if (address->sa_family == AF_INET) {
+        memcpy(&v4, address, sizeof(v4));
+        return ntohl(v4.sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
+    }
+    if (address->sa_family != AF_INET6)
+        return false;
+    memcpy(&v6, address, sizeof(v6));
+    return IN6_IS_ADDR_LOOPBACK(&v6.sin6_addr) ||
+           (IN6_IS_ADDR_V4MAPPED(&v6.sin6_addr) && v6.sin6_addr.s6_addr[12] == IN_LOOPBACKNET);
+}
 
 static void put_address(const union address *a, void *host, __be16 *port)
 {
@@ -140,6 +154,21 @@ void socket_owners_close(struct socket_owners *o)
         close(o->fd);
     pthread_mutex_destroy(&o->lock);
     free(o);
+}
+
+int socket_owners_find_listener(struct socket_owners *o, const struct sockaddr *address, uid_t *out)
+{
+    union address server = {0}, nobody = {.v6.sin6_family = address->sa_family};
+    struct inet_diag_msg found = {0};
+    int err;
+
+    memcpy(&server, address, address->sa_family == AF_INET ? sizeof(server.v4) : sizeof(server.v6));
+    err = query(o, &server, &nobody, &found);
+    if (err == -ENOENT || (err == 0 && found.idiag_inode == 0))
+        return -ECONNREFUSED;
+    if (err == 0)
+        *out = found.idiag_uid;
+    return err;
 }
 
 /*
