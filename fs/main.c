@@ -102,15 +102,6 @@ static bool is_mounted(const char *path)
     return mounted_at(path).is_kvfs;
 }
 
-/* Nobody can tell whether the user or mount(8) has asked for these. */
-static void warn_of_ignored(const struct options *o)
-{
-    if (o->flags & o->asks.lifted & MS_NOSUID)
-        log_event(EVENT_OPTION_IGNORED, "option=suid remedy=\"allow_suid, or nosuid\"");
-    if (o->flags & o->asks.lifted & MS_NODEV)
-        log_event(EVENT_OPTION_IGNORED, "option=dev remedy=\"allow_dev, or nodev\"");
-}
-
 /* Keeps the meaning of a relative $TMPDIR, since a process in the background works in "/". */
 static int set_tmpdir(void)
 {
@@ -163,8 +154,6 @@ static int mount_and_serve(struct program *p)
         code = fail(mountpoint, "a kvfs is mounted here already (umount it first)");
     if (code == 0)
         code = set_tmpdir();
-    if (code == 0)
-        warn_of_ignored(&p->opts);
     if (code == 0 && !p->opts.foreground) {
         int failed = daemon_start(EXIT_FAIL, &p->ready_fd);
 

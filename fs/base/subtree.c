@@ -2,9 +2,47 @@
 #include "fs/base/subtree.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/limits.h"
+
+struct subtree_root {
+    struct subtree_root *previous;
+    size_t len;
+    uint8_t prefix[];
+};
+
+struct span subtree_root(const struct subtree *s)
+{
+    const struct subtree_root *r = s->root;
+
+    return r != NULL ? span_of(r->prefix, r->len) : span_str("");
+}
+
+int subtree_move(struct subtree *s, struct span root)
+{
+    struct subtree_root *r;
+
+    if (span_eq(root, subtree_root(s)))
+        return 0;
+    r = malloc(sizeof(*r) + root.len);
+    if (r == NULL)
+        return -ENOMEM;
+    *r = (struct subtree_root){s->root, root.len};
+    memcpy(r->prefix, root.data, root.len);
+    s->root = r;
+    return 0;
+}
+
+void subtree_fini(struct subtree *s)
+{
+    for (struct subtree_root *r = s->root, *previous; r != NULL; r = previous) {
+        previous = r->previous;
+        free(r);
+    }
+    s->root = NULL;
+}
 
 int subtree_parse(struct buf *out, const char *path)
 {

@@ -2,12 +2,22 @@
  * subtree.h - file names in a mount whose root is the key prefix `root` (empty without subdir=).
  *
  * Names are mapped as if keys began after that prefix. So a key called .kvfs stays reachable in the
- * mount's root, and no name leads to a key outside it. Pure.
+ * mount's root, and no name leads to a key outside it. Nothing blocks.
  */
 #ifndef KVFS_FS_BASE_SUBTREE_H
 #define KVFS_FS_BASE_SUBTREE_H
 
 #include "common/proto/keypath.h"
+
+/* The prefix of a root that can move. {0} is the top directory's. */
+struct subtree {
+    struct subtree_root *_Atomic root;
+};
+
+/* Any thread. The result stays valid until subtree_fini(), even after a move. */
+struct span subtree_root(const struct subtree *s);
+int subtree_move(struct subtree *s, struct span root); /* copies it; one thread at a time */
+void subtree_fini(struct subtree *s);
 
 /* Appends the prefix of the directory at `path` in a full mount. Errors as key_of_name(). */
 int subtree_parse(struct buf *out, const char *path);

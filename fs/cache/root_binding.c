@@ -11,6 +11,11 @@ struct root_binding root_binding(struct inode_table *t)
     return binding;
 }
 
+const struct subtree *root_subtree(const struct inode_table *t)
+{
+    return &t->subtree;
+}
+
 bool root_is_removed(struct inode_table *t)
 {
     return inode_is_gone(t->root);

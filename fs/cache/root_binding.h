@@ -6,6 +6,7 @@
 #ifndef KVFS_FS_CACHE_ROOT_BINDING_H
 #define KVFS_FS_CACHE_ROOT_BINDING_H
 
+#include "fs/base/subtree.h"
 #include "fs/cache/invalidate.h"
 
 /* A root only moves down this list. The numbers are saved in the state table. */
@@ -25,9 +26,11 @@ struct root_binding {
 
 static inline bool root_is_bound(struct root_binding binding)
 {
-    return binding.state >= ROOT_BARE;
+    return binding.state != ROOT_UNSEEN;
 }
 
+/* Borrowed. Its prefix changes at the same moment as the keys of the inodes: inode_move_tree(). */
+const struct subtree *root_subtree(const struct inode_table *t);
 struct root_binding root_binding(struct inode_table *t);
 bool root_is_removed(struct inode_table *t); /* takes no lock */
 /* Replaces the binding, unless it is no longer `old`. A removal ends all directories. */

@@ -117,7 +117,7 @@ static void touch_locked(struct dirtimes *d, struct inode *in, const struct meta
     }
     t->changed_ns = now_ns > t->changed_ns ? now_ns : t->changed_ns + 1;
     t->stored_in = BALLOT_NONE;
-    t->kept_here = in->id == INODE_ROOT && d->fs->subdir.len == 0;
+    t->kept_here = in->id == INODE_ROOT && fs_subdir(d->fs).len == 0;
     if (!t->storing && !t->kept_here)
         queue_locked(d, in, DIRTIME_MS);
 }

@@ -71,7 +71,7 @@ int marker_await_ancestors(struct fs *fs, struct caller *who, struct span key)
     struct record_copy marker = {0};
     int err = 0;
 
-    for (size_t len = fs->subdir.len + 1; len < key.len && err == 0; len++) {
+    for (size_t len = fs_subdir(fs).len + 1; len < key.len && err == 0; len++) {
         if (key.data[len - 1] == '/')
             err = marker_read(fs, who, span_of(key.data, len), &marker);
     }

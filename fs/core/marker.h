@@ -7,6 +7,8 @@
 
 #include "fs/core/core.h"
 
+#define FORWARD_HOPS_MAX 64U /* ends the search for a directory if forwards form a cycle */
+
 /* Replaces *out by the marker, which need not be live. */
 int marker_peek(struct fs *fs, struct caller *who, struct span key, struct record_copy *out);
 /* The same, once no move leads from or to it. */

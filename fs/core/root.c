@@ -15,7 +15,7 @@ bool root_is_record(struct span key, uint32_t mode, uint64_t size)
 static bool has_attributes(const struct fs *fs, const struct record *rec)
 {
     return record_is_live(rec) &&
-           (fs->subdir.len > 0 || root_is_record(span_str(ROOT_KEY), rec->mode, rec->size));
+           (fs_subdir(fs).len > 0 || root_is_record(span_str(ROOT_KEY), rec->mode, rec->size));
 }
 
 static struct meta meta_of(const struct fs *fs, const struct record *rec)
@@ -48,7 +48,7 @@ void root_install(struct fs *fs, const struct read_result *res, const struct cac
     if (!res->cached)
         subdir_note_marker(fs, &res->rec.rec);
     pthread_mutex_lock(&fs->root_lock);
-    if (fs->subdir.len == 0 || !record_is_live(&res->rec.rec)) { /* the times stay as they are */
+    if (fs_subdir(fs).len == 0 || !record_is_live(&res->rec.rec)) { /* the times stay as they are */
         struct meta stored = meta_of(fs, &res->rec.rec);
         struct attr_change ch;
 
@@ -59,7 +59,7 @@ void root_install(struct fs *fs, const struct read_result *res, const struct cac
     }
     if (subdir_is_contradicted(fs, &res->rec.rec))
         inode_doubt_place(fs->inodes, root);
-    else if (inode_update(fs->inodes, root, fs->subdir, &found, mark) == UPDATE_DONE)
+    else if (inode_update(fs->inodes, root, fs_subdir(fs), &found, mark) == UPDATE_DONE)
         inode_keep_xattrs(fs->inodes, root, &found, xattrs_of(fs, &res->rec.rec));
     fs->root_mark = res->followed ? *mark : (struct cache_mark){0};
     pthread_mutex_unlock(&fs->root_lock);
@@ -68,7 +68,7 @@ void root_install(struct fs *fs, const struct read_result *res, const struct cac
 
 int root_load(struct fs *fs, struct caller *who, uint32_t timeout_ms)
 {
-    struct read_args args = {.key = fs->subdir.len > 0 ? fs->subdir : span_str(ROOT_KEY),
+    struct read_args args = {.key = fs_subdir(fs).len > 0 ? fs_subdir(fs) : span_str(ROOT_KEY),
                              .timeout_ms = timeout_ms};
     struct cache_mark mark = cache_mark(fs->inodes, args.key, args.key);
     struct read_result res = {0};

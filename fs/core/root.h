@@ -30,7 +30,7 @@ int root_change(struct fs *fs, struct caller *who, struct inode *root, const str
 
 static inline bool root_is_top(const struct fs *fs, const struct inode *in)
 {
-    return in->id == INODE_ROOT && fs->subdir.len == 0;
+    return in->id == INODE_ROOT && fs_subdir(fs).len == 0;
 }
 
 #endif

@@ -1,8 +1,10 @@
 /*
- * subdir.h - detects that the directory of a subdir= mount is removed or renamed.
+ * subdir.h - detects that the directory of a subdir= mount is renamed or removed.
  *
- * The root cannot follow a move, so once it has lost its marker it stays removed, like a bind mount
- * of a deleted directory (fs/cache/root_binding.h). The mount then creates nothing any more, and
+ * After a rename, also of a directory above, the forwards lead to its new prefix, and the root
+ * moves there (fs/vfs/place.h). It cannot if the token does not cover that prefix, or if the mount
+ * holds its tree, since that is held by name. It then counts as removed, for good
+ * (fs/cache/root_binding.h). The mount creates nothing any more, its calls fail with ESTALE, and
  * write-behind discards the batches that it has not sent.
  *
  * A write that was already under way may still arrive. Its key stays, under a soft-deleted marker
@@ -20,8 +22,24 @@
 void subdir_note_marker(struct fs *fs, const struct record *marker);
 /* True if the root is bound to a marker, and this record is not that one. */
 bool subdir_is_contradicted(struct fs *fs, const struct record *marker);
-/* Updates root_is_removed(), unless the feed vouches for the root. Waits for a move to end. */
-int subdir_check(struct fs *fs, struct caller *who);
+struct root_move {
+    struct span from; /* a result of fs_subdir() */
+    struct buf to;
+};
+
+/* True if the root has not moved since fs_subdir() returned this, not even there and back. */
+static inline bool subdir_is_current(const struct fs *fs, struct span prefix)
+{
+    return prefix.data == fs_subdir(fs).data;
+}
+
+/*
+ * Updates root_is_removed(), unless the feed vouches for the root. Waits for a move to end.
+ * LOOK_AGAIN: the root has to move. The caller finishes out->to, unless out is NULL.
+ */
+int subdir_check(struct fs *fs, struct caller *who, struct root_move *out);
+/* Call when the root has moved. Never blocks. */
+void subdir_note_move(struct fs *fs);
 /* Stores that marker if the root is ROOT_EXPOSED and has keys. No write may be under way. */
 int subdir_shelter(struct fs *fs, struct caller *who);
 

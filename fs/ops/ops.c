@@ -100,6 +100,9 @@ int request_end(fuse_req_t req, struct caller *who, int err)
 {
     int code = errno_for_kernel(caller_result(who, err));
 
+    /* A mount that has lost its directory must not look empty, or a mirror of it is emptied too. */
+    if (code == ENOENT && root_is_removed(fs_inodes(mount_of(req)->fs)) && !control_has(who->dir))
+        code = ESTALE;
     if (code == 0 && only_shows_attrs(who->call) && notifier_has_left(mount_of(req)->notifier))
         code = ENOTCONN;
     if (code == ESTALE && may_belong_to_removal(who->call) && !who->repeats_lookup)

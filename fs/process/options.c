@@ -416,7 +416,8 @@ static const struct cli_option flags[] = {
 static const struct cli_option general[] = {
     {.name = "subdir", .value = "PATH", .set = set_subdir, .fallback = "the root",
      .help = "Mount only this directory, which must exist.",
-     .details = "It [must stay in place](../guide/mount.md#if-the-mounted-directory-is-removed). "
+     .details = "The mount [follows a rename]"
+                "(../guide/mount.md#if-the-mounted-directory-is-renamed-or-removed). "
                 "To restrict a client's access, use a [token](security.md) as well."},
     {.name = "snapshot", .value = "NAME", .set = set_snapshot,
      .help = "[Mount this snapshot](../guide/snapshots.md#mounting-a-snapshot) instead of the "

@@ -360,11 +360,22 @@ int server_start(struct server *s, struct err *why)
     return err < 0 ? err : explain(start_threads(s), why);
 }
 
+/* Nobody can tell whether the user or mount(8) has asked for these, so only the log says it. */
+static void warn_of_ignored(const struct options *o)
+{
+    if (o->flags & o->asks.lifted & MS_NOSUID)
+        log_event(EVENT_OPTION_IGNORED, "option=suid remedy=\"allow_suid, or nosuid\"");
+    if (o->flags & o->asks.lifted & MS_NODEV)
+        log_event(EVENT_OPTION_IGNORED, "option=dev remedy=\"allow_dev, or nodev\"");
+}
+
 int server_run(struct server *s, struct err *why)
 {
     int err;
 
     assert(s->phase == SERVER_STARTED);
+    if (s->role == WORKER_FIRST)
+        warn_of_ignored(s->opts);
     err = pump_run(s->mount.pump);
     return err < 0 ? err_set(why, err, "serving: %s", strerror(-err)) : 0;
 }

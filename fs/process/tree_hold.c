@@ -59,7 +59,7 @@ static int make_tenant(struct tree_hold *h, uint64_t inherited_id)
 {
     struct tenant_opts opts = {.cluster = h->mount->fs->cluster,
                                .locks = locks_manager(h->mount->locks),
-                               .tree = h->mount->fs->subdir,
+                               .tree = fs_subdir(h->mount->fs),
                                .lease_ms = h->opts->lock_lease_ms,
                                .timeout_ms = h->opts->timeout_ms,
                                .is_standby = h->opts->is_standby,
@@ -76,7 +76,7 @@ static int make_tenant(struct tree_hold *h, uint64_t inherited_id)
 static int make_tree_lock(struct tree_hold *h, uint64_t inherited_lease)
 {
     struct tree_lock_opts opts = {.cluster = h->mount->fs->cluster,
-                                  .tree = h->mount->fs->subdir,
+                                  .tree = fs_subdir(h->mount->fs),
                                   .lease_ms = h->opts->lock_lease_ms,
                                   .is_interrupted = process_is_told_to_stop,
                                   .inherited_lease = inherited_lease,
@@ -136,9 +136,9 @@ static void check_overlap(struct tree_hold *h)
     int found;
 
     if (h->tenant == NULL)
-        found = tenancies_visit(&io, fs->subdir, warn_of_tenancy, h);
+        found = tenancies_visit(&io, fs_subdir(fs), warn_of_tenancy, h);
     else
-        found = tree_locks_visit(fs->cluster, fs->subdir, OVERLAP_TIMEOUT_MS, warn_of_tree_lock, h);
+        found = tree_locks_visit(fs->cluster, fs_subdir(fs), OVERLAP_TIMEOUT_MS, warn_of_tree_lock, h);
     if (found >= 0)
         h->is_shared = found > 0;
 }

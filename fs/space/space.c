@@ -37,7 +37,7 @@ struct refresh {
 
 struct space {
     struct cluster *cluster;
-    struct span subdir;
+    const struct subtree *subtree;
     space_commit_fn *commit;
     void *commit_arg;
     uint64_t disk_margin, disk_max_age_us;
@@ -54,15 +54,15 @@ struct space {
     uint64_t tried_us, tried_serial; /* of the last refresh, even if it failed */
 };
 
-struct space *space_new(struct cluster *cluster, struct span subdir, struct policy policy,
-                        space_commit_fn *commit, void *commit_arg)
+struct space *space_new(struct cluster *cluster, const struct subtree *subtree,
+                        struct policy policy, space_commit_fn *commit, void *commit_arg)
 {
     struct space *s = calloc(1, sizeof(*s));
 
     if (s == NULL)
         return NULL;
     s->cluster = cluster;
-    s->subdir = subdir;
+    s->subtree = subtree;
     s->commit = commit;
     s->commit_arg = commit_arg;
     s->disk_margin = DISK_MARGIN + (policy.defers_changes ? JOURNAL_MARGIN : 0);
@@ -155,7 +155,9 @@ static struct refresh refresh_begin(struct space *s, uint32_t timeout_ms)
     uint64_t lag_us = unstored_us + report_lag_us(cluster_layout(s->cluster));
 
     return (struct refresh){
-        .query = {.prefix = s->subdir, .node = MESSAGE_NODE_NONE, .timeout_ms = timeout_ms},
+        .query = {.prefix = subtree_root(s->subtree),
+                  .node = MESSAGE_NODE_NONE,
+                  .timeout_ms = timeout_ms},
         .coverage = {.until_us = minus_or_zero(now_us, lag_us), .is_all_stored = unstored_us == 0},
         .begun_us = now_us,
         .announced_serial = health_quotas(cluster_health(s->cluster)),

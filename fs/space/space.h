@@ -20,6 +20,7 @@
 
 #include "fs/base/caller.h"
 #include "fs/base/policy.h"
+#include "fs/base/subtree.h"
 #include "fs/space/estimate.h"
 
 struct space;
@@ -28,8 +29,8 @@ struct space;
 typedef bool space_commit_fn(void *arg, struct caller *who);
 
 /* Borrows the cluster, and the prefix of the mount's keys. NULL: out of memory. */
-struct space *space_new(struct cluster *cluster, struct span subdir, struct policy policy,
-                        space_commit_fn *commit, void *commit_arg);
+struct space *space_new(struct cluster *cluster, const struct subtree *subtree,
+                        struct policy policy, space_commit_fn *commit, void *commit_arg);
 void space_free(struct space *s); /* once the cluster has stopped; accepts NULL */
 
 /* --- checking; a refusal leaves its reason in who->why --- */

@@ -103,8 +103,8 @@ static void add_file(struct json *j, struct fs *fs, const struct open_file *f)
     json_begin(j, '{');
     /* A linked file goes by a name that it has had. */
     if (inode_key(fs->inodes, in, &key) == 0 && key_subject(buf_span(&key), &name) &&
-        span_has_prefix(name, fs->subdir)) {
-        key_to_path(&path, text_from(name, fs->subdir.len));
+        span_has_prefix(name, fs_subdir(fs))) {
+        key_to_path(&path, text_from(name, fs_subdir(fs).len));
         json_field_key(j, "path", buf_span(&path));
     }
     field_number_if(j, "pid", f->opener != 0, (uint64_t)process_of(f->opener));

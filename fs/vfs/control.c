@@ -76,14 +76,14 @@ struct control {
     struct snapfs *snapshots;
     _Atomic uint64_t serial;  /* starts from the clock, and so beyond an earlier worker's */
     int64_t since_ns;         /* when the mount began */
-    struct span subdir;       /* of the mount */
+    struct span subdir;       /* of the mount at first; the keys below replicas/ begin with it */
 };
 
 int control_new(const struct control_opts *opts, struct control **out)
 {
     struct control *c = calloc(1, sizeof(*c));
     struct fs *fs = opts->source.fs;
-    int err = c != NULL ? inode_table_new(fs->subdir, &(struct meta){0}, &c->keys) : -ENOMEM;
+    int err = c != NULL ? inode_table_new(fs_subdir(fs), &(struct meta){0}, &c->keys) : -ENOMEM;
 
     if (err == 0 && (err = snapfs_new(fs, &c->snapshots)) < 0)
         inode_table_free(c->keys);
@@ -96,7 +96,7 @@ int control_new(const struct control_opts *opts, struct control **out)
     c->since_ns = attr_now_ns();
     c->opts.source.since_us = clock_now_us();
     c->serial = clock_now_us();
-    c->subdir = fs->subdir;
+    c->subdir = fs_subdir(fs);
     *out = c;
     return 0;
 }
@@ -163,14 +163,23 @@ void control_metrics(void *control, struct buf *out)
     report_metrics(&((struct control *)control)->opts.source, out);
 }
 
+/* Appends the key that one below replicas/ stands for, now that the root may have moved. */
+static struct span present_key(const struct control *c, struct span key, struct buf *out)
+{
+    buf_add_span(out, fs_subdir(c->opts.source.fs));
+    buf_add_span(out, subtree_relative(c->subdir, key));
+    return buf_span(out);
+}
+
 /* who: needed only for a file that changes all the time. */
 static int make_text(struct control *c, const struct caller *who, const struct item *it,
                      struct buf *out)
 {
     const struct layout *l = cluster_layout(c->opts.source.fs->cluster);
+    struct buf key = {0};
 
     if (!it->fixed_id)
-        layout_owners_json(l, buf_span(&it->path), out);
+        layout_owners_json(l, present_key(c, buf_span(&it->path), &key), out);
     else if (it->fixed == FIXED_VERSION)
         buf_add_str(out, KVFS_VERSION "\n");
     else if (it->fixed == FIXED_STATUS)
@@ -183,6 +192,7 @@ static int make_text(struct control *c, const struct caller *who, const struct i
         report_activity(&c->opts.source, who, out);
     else
         config_json(cluster_config(c->opts.source.fs->cluster), l, out);
+    buf_fini(&key);
     return out->err;
 }
 
@@ -293,8 +303,12 @@ static int lookup_fixed(struct control *c, const char *name, struct fs_entry *ou
  * to read the name as a file. A caller who may see no names finds nothing out. */
 static bool shows_as_dir(struct control *c, struct caller *who, struct span prefix)
 {
-    int got = report_shows_names(who) ? fs_has_dir(c->opts.source.fs, who, prefix) : -EACCES;
+    struct buf key = {0};
+    int got = report_shows_names(who)
+                  ? fs_has_dir(c->opts.source.fs, who, present_key(c, prefix, &key))
+                  : -EACCES;
 
+    buf_fini(&key);
     return got > 0 || (got < 0 && !has_wish(c, who, prefix));
 }
 

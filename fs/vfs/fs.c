@@ -9,9 +9,9 @@
 #include "common/host/budgets.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/root.h"
-#include "fs/core/subdir.h"
 #include "fs/cache/small_values.h"
 #include "fs/file/spill.h"
+#include "fs/vfs/place.h"
 
 #define STATFS_JOIN_MS 2000u /* a new worker knows no disk yet, but df must not hang */
 
@@ -33,7 +33,6 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     if (fs == NULL)
         return -ENOMEM;
     *fs = (struct fs){.cluster = opts->cluster,
-                      .subdir = opts->subdir,
                       .defaults = opts->defaults,
                       .read_one = opts->read_one,
                       .read_only = opts->read_only,
@@ -50,7 +49,7 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     pthread_mutex_init(&fs->open_lock, NULL);
     list_init(&fs->open_files);
     list_init(&fs->open_dirs);
-    err = inode_table_new(fs->subdir, &root, &fs->inodes);
+    err = inode_table_new(opts->subdir, &root, &fs->inodes);
     if (err == 0)
         note_proposers(fs);
     if (err == 0 && opts->max_names != 0)
@@ -65,7 +64,9 @@ int fs_new(const struct fs_opts *opts, struct fs **out)
     fs->small_values = small_values_new();
     fs->spill = spill_new();
     fs->writeback = writeback_new(fs, &opts->writeback);
-    fs->space = space_new(opts->cluster, fs->subdir, fs->policy, files_commit_sparse, fs);
+    if (err == 0)
+        fs->space =
+            space_new(opts->cluster, root_subtree(fs->inodes), fs->policy, files_commit_sparse, fs);
     if (fs->walks == NULL || fs->aliases == NULL || fs->read_cache == NULL ||
         fs->small_values == NULL || fs->spill == NULL || fs->writeback == NULL || fs->space == NULL)
         err = -ENOMEM;
@@ -93,17 +94,18 @@ static int find_subdir(struct fs *fs, struct caller *who)
     struct found found;
     int err;
 
-    if (bond.state != ROOT_UNSEEN)
-        return subdir_check(fs, who);
-    err = key_find_dir(fs, who, fs->subdir, READ_MAJORITY, &found);
-    if (err == 0)
+    if (!root_is_bound(bond)) {
+        err = key_find_dir(fs, who, fs_subdir(fs), READ_MAJORITY, &found);
+        if (err < 0)
+            return err;
         (void)root_rebind(fs->inodes, bond, (struct root_binding){.state = ROOT_PATH});
-    return err;
+    }
+    return place_root(fs, who);
 }
 
 int fs_load_root(struct fs *fs, struct caller *who)
 {
-    int err = fs->subdir.len > 0 ? find_subdir(fs, who) : 0;
+    int err = fs_subdir(fs).len > 0 ? find_subdir(fs, who) : 0;
 
     if (err == 0)
         err = root_load(fs, who, 0);
@@ -127,8 +129,9 @@ void fs_free(struct fs *fs)
     listings_free(fs->listings);
     walks_free(fs->walks);
     aliases_free(fs->aliases);
-    inode_table_free(fs->inodes);
     space_free(fs->space);
+    inode_table_free(fs->inodes);
+    buf_fini(&fs->root_forwards.newest);
     pthread_mutex_destroy(&fs->open_lock);
     pthread_mutex_destroy(&fs->root_lock);
     start_gate_fini(&fs->gate);
@@ -183,7 +186,7 @@ void fs_statfs(struct fs *fs, struct caller *who, uint64_t id, struct statvfs *o
     bool has_key = in != NULL && inode_last_key(fs->inodes, in, &key) == 0;
 
     (void)start_gate_await(&fs->gate, who, STATFS_JOIN_MS);
-    space_statfs(fs->space, who, has_key ? buf_span(&key) : fs->subdir, out);
+    space_statfs(fs->space, who, has_key ? buf_span(&key) : fs_subdir(fs), out);
     out->f_namemax = FILE_NAME_LEN_MAX;
     inode_put(fs->inodes, in);
     buf_fini(&key);

@@ -38,7 +38,7 @@ struct dir_handle; /* an open directory */
 
 struct fs_opts {
     struct cluster *cluster; /* borrowed */
-    struct span subdir;      /* borrowed: key prefix of the root, see subtree.h */
+    struct span subdir;      /* key prefix of the root, see subtree.h */
     struct attr_defaults defaults;
     /*
      * Calls that only read trust a single replica, or data kept here: getting attributes of files

@@ -8,8 +8,6 @@
 #include "fs/core/marker.h"
 #include "fs/core/subdir.h"
 
-#define HOPS_MAX 64U /* ends the search if forwards form a cycle */
-
 /* How the kernel learns that a directory has lost its old name. */
 enum telling { TELL_BY_NOTICE, TELL_BY_REPLY };
 
@@ -176,7 +174,8 @@ static int give_back(struct search *s)
     struct inode *parent;
     int err;
 
-    if (!has_stayed(s->fs, s->who, parent_of(buf_span(&s->key)), clock_now_us()))
+    if (s->dir->id != INODE_ROOT &&
+        !has_stayed(s->fs, s->who, parent_of(buf_span(&s->key)), clock_now_us()))
         return LOOK_AGAIN;
     marker = dir_last_marker(s->fs, s->dir, &xattrs);
     if (s->stray != 0)
@@ -208,7 +207,9 @@ static int relocate(struct search *s)
     if (s->telling == TELL_BY_NOTICE)
         kernel_expire_name(t, s->dir);
     err = inode_move_tree(t, s->dir, key, buf_span(&s->moved_to), MOVED_ELSEWHERE);
-    if (err == 0)
+    if (err == 0 && s->dir->id == INODE_ROOT)
+        subdir_note_move(s->fs);
+    else if (err == 0)
         kernel_visit(t, s->dir);
     return err;
 }
@@ -274,6 +275,62 @@ static int apply(struct search *s)
 
 /* --- searching -------------------------------------------------------------------------------- */
 
+static int relocate_root(struct fs *fs, struct caller *who, const struct root_move *m)
+{
+    struct search s = {fs, who, inode_get(fs->inodes, INODE_ROOT), TELL_BY_REPLY,
+                       .moved_to = m->to};
+    struct dir_move move;
+    int err = buf_set(&s.key, m->from);
+
+    if (err == 0 && (err = dir_moves_begin(&fs->moves, who, &move, m->from)) == 0) {
+        err = inode_is_gone(s.dir) ? 0 : relocate(&s);
+        dir_moves_end(&fs->moves, &move);
+    }
+    buf_fini(&s.key);
+    inode_put(fs->inodes, s.dir);
+    return err;
+}
+
+/* Does nothing if another thread is faster, whose result the next check finds. */
+static int move_root(struct fs *fs, struct caller *who, const struct root_move *m)
+{
+    uint64_t n_ended = dir_moves_ended(&fs->moves);
+    int err;
+
+    if (atomic_exchange(&fs->is_moving_root, true)) {
+        dir_moves_wait_step(&fs->moves, n_ended);
+        return 0;
+    }
+    err = subdir_is_current(fs, m->from) ? relocate_root(fs, who, m) : 0;
+    fs->is_moving_root = false;
+    return err;
+}
+
+int place_root(struct fs *fs, struct caller *who)
+{
+    int err;
+
+    do {
+        struct root_move move = {0};
+
+        err = subdir_check(fs, who, &move);
+        if (err == LOOK_AGAIN && (err = move_root(fs, who, &move)) == 0)
+            err = caller_stopped(who) ? -EINTR : LOOK_AGAIN;
+        buf_fini(&move.to);
+    } while (err == LOOK_AGAIN);
+    return err;
+}
+
+/* The directory has left this mount's subtree, and is gone. LOOK_AGAIN: the root has taken it. */
+static int leave_subtree(struct search *s)
+{
+    int err;
+
+    cache_invalidate(s->fs->inodes, fs_subdir(s->fs)); /* the feed may be behind */
+    err = place_root(s->fs, s->who);
+    return err == 0 && !is_unchanged(s) ? LOOK_AGAIN : err;
+}
+
 /* Sets moved_to if the forwards lead to the directory. LOOK_AGAIN: it is back under its key. */
 static int follow_forwards(struct search *s)
 {
@@ -282,7 +339,7 @@ static int follow_forwards(struct search *s)
     struct span to = buf_span(&s->key);
     int err = 0;
 
-    for (unsigned hops = 0; err == 0 && s->number != 0 && hops < HOPS_MAX; hops++) {
+    for (unsigned hops = 0; err == 0 && s->number != 0 && hops < FORWARD_HOPS_MAX; hops++) {
         buf_set(&at, to);
         err = at.err < 0 ? at.err : marker_read_forwards(s->fs, s->who, buf_span(&at), &marker);
         if (err == 0 && record_is_live(&marker.rec) && marker.rec.rdev == s->number) {
@@ -291,10 +348,12 @@ static int follow_forwards(struct search *s)
             at = (struct buf){0};
             break;
         }
-        /* A directory that has left this mount's subtree is gone. */
-        if (!record_forward(&marker.rec, s->number, &to) || !key_is_marker(to) ||
-            !span_has_prefix(to, s->fs->subdir))
+        if (!record_forward(&marker.rec, s->number, &to) || !key_is_marker(to))
             break;
+        if (!span_has_prefix(to, fs_subdir(s->fs))) {
+            err = leave_subtree(s);
+            break;
+        }
     }
     record_copy_fini(&marker);
     buf_fini(&at);
@@ -307,11 +366,11 @@ static int locate(struct fs *fs, struct caller *who, struct inode *dir, enum tel
 static int locate_ancestor(struct search *s)
 {
     struct inode_table *t = s->fs->inodes;
-    int err = subdir_check(s->fs, s->who);
+    int err = place_root(s->fs, s->who);
 
     if (root_is_removed(t)) /* the inode may be newer than that removal */
         inode_set_state(t, s->dir, INODE_STALE);
-    for (size_t len = s->fs->subdir.len + 1; len < s->key.len && err == 0 && is_unchanged(s);
+    for (size_t len = fs_subdir(s->fs).len + 1; len < s->key.len && err == 0 && is_unchanged(s);
          len++) {
         struct span prefix = span_of(s->key.data, len);
         struct inode *above = key_is_marker(prefix) ? inode_find(t, prefix, INODE_DIR) : NULL;
@@ -358,7 +417,7 @@ static int locate(struct fs *fs, struct caller *who, struct inode *dir, enum tel
     int err = LOOK_AGAIN;
 
     if (dir->id == INODE_ROOT)
-        return subdir_check(fs, who);
+        return place_root(fs, who);
     while (err == LOOK_AGAIN && !inode_is_gone(dir)) {
         struct search s = {fs, who, dir, telling, .n_moves_ended = dir_moves_ended(&fs->moves)};
 
@@ -382,11 +441,11 @@ static void leave_root(struct fs *fs, struct caller *who)
 {
     struct search s = {.fs = fs, .who = who};
     struct dir_move move;
-    int err = buf_set(&s.key, fs->subdir);
+    int err = buf_set(&s.key, fs_subdir(fs));
 
     if (fs->policy.defers_changes) /* the thread that has found the removal may not be that far */
         keycache_abandon(cluster_keycache(fs->cluster));
-    if (err == 0 && (err = dir_moves_begin(&fs->moves, who, &move, fs->subdir)) == 0) {
+    if (err == 0 && (err = dir_moves_begin(&fs->moves, who, &move, fs_subdir(fs))) == 0) {
         err = quiesce(&s, true);
         dir_moves_end(&fs->moves, &move);
     }
@@ -454,8 +513,8 @@ static int check_root(struct fs *fs, struct caller *who, enum reach reach, enum 
     int err;
 
     if (doubt == ASK_CLUSTER)
-        cache_invalidate(fs->inodes, fs->subdir);
-    err = reach != REACH_HANDLE ? subdir_check(fs, who) : 0;
+        cache_invalidate(fs->inodes, fs_subdir(fs));
+    err = reach != REACH_HANDLE ? place_root(fs, who) : 0;
     return root_is_removed(fs->inodes) ? -ENOENT : err;
 }
 

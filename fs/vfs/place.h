@@ -20,6 +20,8 @@
 
 #include "fs/vfs/impl.h"
 
+/* Moves the root of a subdir= mount after its directory, or notes that it is removed. */
+int place_root(struct fs *fs, struct caller *who);
 /* Call before using a directory. -ENOENT: it is gone. -ESTALE: see above; not for REACH_HANDLE. */
 int place_check(struct fs *fs, struct caller *who, struct inode *dir, enum reach reach);
 /* The same, but asks the cluster in any case, and so refreshes the attributes. */

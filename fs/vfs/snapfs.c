@@ -131,7 +131,7 @@ int snapfs_getattr(struct snapfs *s, uint64_t id, struct stat *out)
 bool snapfs_shows(const struct snapfs *s, const struct snap *snap)
 {
     return !s->fs->shows_snapshot && snap != NULL && snap->state == SNAP_COMPLETE &&
-           snap_overlaps(snap, s->fs->subdir);
+           snap_overlaps(snap, fs_subdir(s->fs));
 }
 
 int snapfs_confirm(struct snapfs *s, struct caller *who, struct span key)
@@ -153,14 +153,14 @@ static int find_root(struct snapfs *s, struct caller *who, const struct snap *sn
                      struct found *out)
 {
     struct fs *fs = s->fs;
-    bool has_marker = fs->subdir.len > 0;
+    bool has_marker = fs_subdir(fs).len > 0;
     int64_t taken_ns = (int64_t)snap->time_us * 1000;
     struct read_result res = {0};
     const struct record *rec = &res.rec.rec;
     struct buf key = {0};
     int err;
 
-    key_derive(&key, KEY_SNAPSHOT, snap->number, has_marker ? fs->subdir : span_str(ROOT_KEY));
+    key_derive(&key, KEY_SNAPSHOT, snap->number, has_marker ? fs_subdir(fs) : span_str(ROOT_KEY));
     err = key.err;
     if (err == 0)
         err = core_read(fs, who, &(struct read_args){.key = buf_span(&key)}, &res);
@@ -193,7 +193,7 @@ static int look_up_tree(struct snapfs *s, struct caller *who, const char *name,
     snap = catalog_find(&catalog, span_str(name));
     err = -ENOENT;
     if (snapfs_shows(s, snap)) {
-        key_derive(&prefix, KEY_SNAPSHOT, snap->number, s->fs->subdir);
+        key_derive(&prefix, KEY_SNAPSHOT, snap->number, fs_subdir(s->fs));
         err = prefix.err < 0 ? prefix.err : find_root(s, who, snap, &found);
     }
     if (err == 0)
@@ -215,11 +215,11 @@ int snapfs_bind_root(struct snapfs *s, struct caller *who, struct span name)
     if (err == 0)
         err = catalog_find_complete(&catalog, name, &snap, &who->why);
     if (err == 0) {
-        key_derive(&s->root.key, KEY_SNAPSHOT, snap->number, s->fs->subdir);
+        key_derive(&s->root.key, KEY_SNAPSHOT, snap->number, fs_subdir(s->fs));
         err = s->root.key.err < 0 ? s->root.key.err : find_root(s, who, snap, &s->root.found);
     }
     catalog_fini(&catalog);
-    if (err == 0 && s->fs->subdir.len > 0) {
+    if (err == 0 && fs_subdir(s->fs).len > 0) {
         err = key_find_dir_by_listing(s->fs, who, buf_span(&s->root.key), &(struct found){0});
         if (err == -ENOENT)
             err_set(&who->why, err, "it lacks the directory that subdir names");
@@ -236,7 +236,9 @@ int snapfs_key(const struct snapfs *s, struct buf *out, struct span prefix, cons
                bool as_dir)
 {
     struct buf subject = {0};
-    int err = subtree_key(s->fs->subdir, &subject, key_placed_as(prefix), span_str(name), as_dir);
+    struct span root = fs_subdir(s->fs), dir = key_placed_as(prefix);
+    int err = span_has_prefix(dir, root) ? subtree_key(root, &subject, dir, span_str(name), as_dir)
+                                         : -ESTALE; /* the root has moved since its lookup */
 
     if (err == 0)
         key_derive(out, KEY_SNAPSHOT, key_number(prefix), buf_span(&subject));

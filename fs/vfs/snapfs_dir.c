@@ -57,7 +57,7 @@ static int list_top(struct snapfs *s, struct caller *who, struct snapfs_dir *d)
             continue;
         buf_add_span(&d->names, catalog.snaps[i].name);
         buf_clear(&prefix);
-        key_derive(&prefix, KEY_SNAPSHOT, catalog.snaps[i].number, s->fs->subdir);
+        key_derive(&prefix, KEY_SNAPSHOT, catalog.snaps[i].number, fs_subdir(s->fs));
         row.st_ino = attr_st_ino(buf_span(&prefix));
         err = prefix.err < 0 ? prefix.err : add_row(d, row);
     }
@@ -78,7 +78,7 @@ static int add_entry(void *ctx, const struct entry *e)
 
     if (root_is_record(subject, e->mode, e->size))
         return 0;
-    err = subtree_name(s->fs->subdir, &d->names, key_placed_as(prefix), subject, &is_dir);
+    err = subtree_name(fs_subdir(s->fs), &d->names, key_placed_as(prefix), subject, &is_dir);
     if (err == 0)
         err = add_row(d, row);
     if (err < 0)

@@ -16,11 +16,11 @@ def install(cluster, program):
 @with_previous_release
 def test_a_subdir_mount_goes_back_and_forth_and_ends_with_its_directory(release, cluster, mount, request):
     (mount.path / "volume").mkdir()
-    inner = request.getfixturevalue("make_old_mount")("subdir=volume", "default_permissions")
+    inner = request.getfixturevalue("make_old_mount")("subdir=volume")
     upgrade(inner)
     for program in release.build() / "fs/kvfs", kvtest.KVFS:
         install(cluster, program)
         restarts.reload(inner)
         (inner.path / "file").write_text("x")
     shutil.rmtree(mount.path / "volume")
-    assert failure((inner.path / "new").mkdir) == "ENOENT"
+    assert failure((inner.path / "new").mkdir) == "ESTALE"

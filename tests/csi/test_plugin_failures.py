@@ -140,21 +140,23 @@ def test_a_holder_that_comes_during_the_new_mounts_start_is_noticed(cluster, wor
     assert "recovered" not in worker.log()
 
 
-@pytest.mark.parametrize("how", ["restored", "renamed back"])
-def test_a_mount_whose_directory_was_removed_is_replaced_for_a_new_pod(cluster, worker, make_mount, how):
+def test_a_volume_follows_a_rename_of_its_directory(worker, make_mount):
+    volume, directory = Volume(worker, MANY), make_mount().path / "volumes/a"
+    write_durably(volume.up() / "f", "data")
+    moved = directory.rename(directory.with_name("aside"))
+    write_durably(volume.target() / "g", "more")
+    assert [(moved / name).read_text() for name in "fg"] == ["data", "more"]
+    volume.wait_normal()
+
+
+def test_a_mount_whose_directory_was_removed_is_replaced_for_a_new_pod(cluster, worker, make_mount):
     volume, directory = Volume(worker, MANY), make_mount().path / "volumes/a"
     container = worker.container("p", volume.up())
     write_durably(volume.target() / "f", "data")
     kvctl(cluster, "snapshot", "create", "s")
-    if how == "restored":
-        shutil.rmtree(directory)
-    else:
-        directory.rename(directory.with_name("aside"))
+    shutil.rmtree(directory)
     wait_abnormal(volume, "directory was removed")
-    if how == "restored":
-        kvctl(cluster, "snapshot", "restore", "s", "--prefix", "volumes/a/", "--yes")
-    else:
-        directory.with_name("aside").rename(directory)
+    kvctl(cluster, "snapshot", "restore", "s", "--prefix", "volumes/a/", "--yes")
     assert volume.stats().condition.abnormal
     assert (eventually(lambda: volume.publish("new")) / "f").read_text() == "data"
     assert container.wait(LIMIT_S) == -signal.SIGKILL

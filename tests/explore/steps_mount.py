@@ -178,7 +178,7 @@ def remove_mounted_tree(x, who, key):
         remove_tree(x, who, key)
         x.store_all()
         require(Invariant.RESULT, "mkdir in a removed root", key, attempt("root", os.mkdir, inner.path / "a")[0],
-                "ENOENT")
+                "ESTALE")
 
 
 @step(races=True, who=WHO, key=DIR)

@@ -1,4 +1,4 @@
-"""A subdir= mount whose directory is removed or renamed acts like a bind mount of a deleted directory."""
+"""A subdir= mount whose directory is removed, or renamed out of its reach, fails with ESTALE."""
 import os
 import shutil
 import signal
@@ -49,15 +49,15 @@ def await_removal(mount):
 def assert_creates_nothing(mount):
     new = mount.path / "new"
     calls = new.touch, new.mkdir, lambda: new.symlink_to("file"), lambda: os.mkfifo(new), (mount.path / "dir/new").touch
-    assert [failure(call) for call in calls] == ["ENOENT"] * len(calls)
+    assert [failure(call) for call in calls] == ["ESTALE"] * len(calls)
     mount.path.chmod(0o777)
-    assert os.listdir(mount.path) == []
+    assert [failure(os.listdir, mount.path), failure(os.stat, mount.path / "file")] == ["ESTALE"] * 2
     assert (mount.path / ".kvfs/version").read_text()
     sync(mount)
 
 
 @pytest.mark.parametrize("mode, removal", [
-    *(("rw", removal) for removal in REMOVALS), ("attr_timeout=0", "rm"), ("writebehind", "mv"),
+    ("rw", "rm"), ("rw", "http"), ("attr_timeout=0", "rm"), ("writebehind", "mv"), ("writebehind", "mv-parent"),
     ("writebehind", "http"), ("exclusive", "rm"), ("exclusive", "mv"), ("exclusive,writebehind", "rm")])
 def test_the_directory_stays_removed_and_its_successor_untouched(cluster, volume, make_mount, mode, removal):
     mount = make_mount(*OPTIONS, mode)
@@ -71,17 +71,16 @@ def test_the_directory_stays_removed_and_its_successor_untouched(cluster, volume
     volume.mkdir(0o750, parents=True)
     (volume / "secret").touch()
     assert_creates_nothing(mount)
-    assert not (mount.path / "secret").exists()
+    assert failure(os.stat, mount.path / "secret") == "ESTALE"
     assert (os.listdir(volume), stat.S_IMODE(volume.stat().st_mode)) == (["secret"], 0o750)
 
 
-@pytest.mark.parametrize("removal", ["rm", "mv"])
-def test_a_call_finds_out_before_the_feed_does(cluster, volume, stack, removal):
+def test_a_call_finds_out_before_the_feed_does(cluster, volume, stack):
     proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
     mount = stack.enter_context(Mount(proxy.config_path, cluster.dir / "late", OPTIONS))
     wait_feed(mount.path, cluster.n)
     assert (mount.path / "file").read_text() == "old"
-    REMOVALS[removal](cluster, volume)
+    shutil.rmtree(volume)
     assert_creates_nothing(mount)
     assert keys(cluster) == []
 
@@ -120,7 +119,7 @@ def test_a_write_that_arrives_late_gets_the_old_rights(cluster, volume, make_mou
     soon(volume.exists, False)
 
 
-@pytest.mark.parametrize("mode", ["rw", "writebehind", "exclusive"])
+@pytest.mark.parametrize("mode", ["writebehind", "exclusive"])
 def test_new_workers_remember_the_directory_and_its_removal(cluster, volume, make_mount, mode):
     mount = make_mount(*OPTIONS, mode, "restart")
     replacements = [restarts.crash] * (mode != "exclusive") + [restarts.reload]  # a crash ends an exclusive mount
@@ -170,11 +169,11 @@ def test_a_directory_outlives_the_key_of_its_marker_until_it_is_empty(cluster, w
     assert keys(cluster) == []
 
 
-def test_a_directory_without_a_marker_comes_back(cluster, make_mount):
+def test_a_directory_without_a_marker_never_looks_empty_and_comes_back(cluster, make_mount):
     cluster.http("PUT", "/kv/volumes/app/file", b"x")
     mount = make_mount(*OPTIONS, "restart")
     cluster.http("DELETE", "/kv/volumes/app/file")
-    soon(lambda: os.listdir(mount.path), [])
+    soon(lambda: failure(os.listdir, mount.path), "ESTALE")
     assert restarts.reload(mount) and restarts.crash(mount)
     (mount.path / "new").write_text("x")
     assert keys(cluster) == ["volumes/app/new"]
