@@ -98,6 +98,7 @@ static void draw_seat(struct seat *s, unsigned modes)
     s->subdir = s->area->kind != AREA_SHARED || chance(300) ? s->area->dir : "";
     if (!mode_is_write_behind(s->mode) && chance(150))
         s->feed = chance(500) ? FEED_TURNED_OFF : FEED_REFUSED;
+    s->ignores_permissions = chance(200);
     s->kernel.hides_callers = chance(150);
     s->kernel.evictions = chance(500) ? 0 : (unsigned)draw_scale(3, 500);
     s->kernel.delays = chance(400) ? 0 : (unsigned)draw_scale(10, 300);
@@ -108,6 +109,7 @@ static void draw_seat(struct seat *s, unsigned modes)
     tally_add(TOPIC_MODE, mode_names[s->mode], 1);
     tally_add(TOPIC_WORLD, "a mount in a container", s->kernel.hides_callers);
     tally_add(TOPIC_WORLD, "a mount with attr_timeout=0", s->feed == FEED_TURNED_OFF);
+    tally_add(TOPIC_WORLD, "a mount with no_permissions", s->ignores_permissions);
     tally_add(TOPIC_WORLD, "a mount whose feeds are refused", s->feed == FEED_REFUSED);
     trace(TRACE_CALLS, "%s: %s in %s%s%s, with %u programs", name, mode_names[s->mode],
           s->area->dir, s->kernel.hides_callers ? ", in a container" : "",

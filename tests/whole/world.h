@@ -59,6 +59,7 @@ struct seat {
     struct area *area;
     const char *subdir; /* its area's directory, or "" */
     enum feed_use feed;
+    bool ignores_permissions;
     struct kernel_opts kernel;
     unsigned n_programs;
     struct session *session; /* NULL: no kvfs is running */

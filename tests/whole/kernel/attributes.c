@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 typedef int action_fn(struct task *t, struct dentry *d, void *arg);
 
@@ -54,12 +55,19 @@ int sys_fstat(struct open_file *f, struct file_info *out)
     return act_on(BY_FILE(f), true, get_attrs, out);
 }
 
+/* fuse_permission() */
+static int check_access(struct task *t, struct dentry *d, void *arg)
+{
+    struct fuse_access_in *args = arg;
+    struct kernel_request rq = {FUSE_ACCESS, .parts = {BYTES_OF(*args)}};
+
+    return kernel_checks_permissions(t->kernel) ? kinode_permit(t, d->inode, args->mask)
+                                                : send_request(t, d, &rq);
+}
+
 int sys_access(struct task *t, const char *path, unsigned mask)
 {
-    struct fuse_access_in args = {.mask = mask};
-    struct kernel_request rq = {FUSE_ACCESS, .parts = {BYTES_OF(args)}};
-
-    return act_on(BY_PATH(t, path), true, send_request, &rq);
+    return act_on(BY_PATH(t, path), true, check_access, &(struct fuse_access_in){.mask = mask});
 }
 
 int sys_statfs(struct subject s, struct statvfs *out)
@@ -150,12 +158,16 @@ static int set_attrs(struct task *t, struct dentry *d, void *arg)
     if (args->valid & FATTR_SIZE) {
         if (!S_ISREG(in->info.mode))
             return dentry_is_dir(d) ? -EISDIR : -EINVAL;
+        if (!(args->valid & FATTR_FH) && (err = kinode_permit(t, in, W_OK)) < 0)
+            return err;
         kinode_check_privileges(t, in);
     }
     rw_lock(&in->lock, true);
     if ((args->valid & (FATTR_UID | FATTR_GID)) && !dentry_is_dir(d))
         ask_for_capabilities(t, in);
-    err = set_attrs_locked(t, in, args);
+    err = kinode_permit_change(t, in, args);
+    if (err == 0)
+        err = set_attrs_locked(t, in, args);
     if (err == 0 && (args->valid & FATTR_MODE) && dentry_is_dir(d))
         d->until_us = 0;
     rw_unlock(&in->lock);
@@ -230,11 +242,17 @@ int sys_utimens(struct subject s, int64_t atime_ns, int64_t mtime_ns)
 
 /* --- extended attributes; the second part of each request is the name --- */
 
-/* xattr_permission() */
-static bool can_have(const struct dentry *d, const struct kernel_request *rq)
+/* xattr_permission(), for the only namespace that programs use. A listing has no name. */
+static int send_if_permitted(struct task *t, struct dentry *d, struct kernel_request *rq,
+                             unsigned wanted)
 {
-    return S_ISREG(d->inode->info.mode) || dentry_is_dir(d) ||
-           !span_has_prefix(rq->parts[1], span_str("user."));
+    int err = 0;
+
+    if (span_has_prefix(rq->parts[1], span_str("user.")))
+        err = S_ISREG(d->inode->info.mode) || dentry_is_dir(d) ? kinode_permit(t, d->inode, wanted)
+              : wanted == W_OK                                 ? -EPERM
+                                                               : -ENODATA;
+    return err < 0 ? err : send_request(t, d, rq);
 }
 
 /* fuse_setxattr(), fuse_removexattr() */
@@ -243,7 +261,7 @@ static int change_xattr(struct task *t, struct dentry *d, void *rq)
     int err;
 
     rw_lock(&d->inode->lock, true);
-    err = can_have(d, rq) ? send_request(t, d, rq) : -EPERM;
+    err = send_if_permitted(t, d, rq, W_OK);
     if (err == 0)
         kinode_expire_ctime(d->inode);
     rw_unlock(&d->inode->lock);
@@ -269,7 +287,7 @@ int sys_removexattr(struct subject s, const char *name)
 
 static int ask_for_xattr(struct task *t, struct dentry *d, void *rq)
 {
-    return can_have(d, rq) ? send_request(t, d, rq) : -ENODATA;
+    return send_if_permitted(t, d, rq, R_OK);
 }
 
 static int read_xattrs(struct subject s, uint32_t opcode, struct span name, size_t cap,

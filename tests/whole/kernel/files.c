@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "common/base/hash.h"
 
@@ -65,12 +66,30 @@ static int create_unnamed(struct walk *w, struct open_file *f, const char *path)
     if (err < 0)
         return err;
     f->dentry = dentry_new(dir, "/");
-    err = dentry_is_dir(dir) ? create(f, FUSE_TMPFILE) : -ENOTDIR;
+    err = dentry_is_dir(dir) ? kinode_permit(f->task, dir->inode, W_OK | X_OK) : -ENOTDIR;
+    if (err == 0)
+        err = create(f, FUSE_TMPFILE);
     dentry_unref(dir);
     return err;
 }
 
-/* lookup_open(): only O_EXCL distrusts a cached name. Returns CREATED, or 0 if it exists. */
+/* lookup_open(): the directory is checked before a name that is not cached is looked up. */
+static int find_or_create_locked(struct walk *w, struct open_file *f, struct place at)
+{
+    bool revalidates = w->revalidates || (f->flags & O_EXCL);
+    const struct dentry *cached = dentry_find(at.dir, at.name);
+    bool is_checked = cached == NULL || cached->inode == NULL;
+    int denial = is_checked ? kinode_permit(f->task, at.dir->inode, W_OK | X_OK) : 0;
+    int err = look_up_locked(f->task, at, revalidates, &f->dentry);
+
+    if (err < 0 || f->dentry->inode != NULL)
+        return err == 0 && (f->flags & O_EXCL) ? -EEXIST : err;
+    if (!is_checked)
+        denial = kinode_permit(f->task, at.dir->inode, W_OK | X_OK);
+    return denial < 0 ? denial : create(f, FUSE_CREATE);
+}
+
+/* Only O_EXCL distrusts a cached name. Returns CREATED, or 0 if it exists. */
 static int find_or_create(struct walk *w, struct open_file *f, const char *path)
 {
     struct place at;
@@ -79,11 +98,7 @@ static int find_or_create(struct walk *w, struct open_file *f, const char *path)
     if (err < 0)
         return err;
     rw_lock(&at.dir->inode->lock, true);
-    err = look_up_locked(f->task, at, w->revalidates || (f->flags & O_EXCL), &f->dentry);
-    if (err == 0 && f->dentry->inode == NULL)
-        err = create(f, FUSE_CREATE);
-    else if (err == 0 && (f->flags & O_EXCL))
-        err = -EEXIST;
+    err = find_or_create_locked(w, f, at);
     rw_unlock(&at.dir->inode->lock);
     dentry_unref(at.dir);
     return err;
@@ -107,8 +122,11 @@ static int open_existing(struct open_file *f)
     struct fuse_open_out reply = {0};
     struct kernel_request rq = {
         dentry_is_dir(f->dentry) ? FUSE_OPENDIR : FUSE_OPEN, in, {BYTES_OF(args)}, REPLY_IN(reply)};
+    bool changes = kfile_writes(f) || (f->flags & O_TRUNC);
     int err = check_type(f, in->info.mode);
 
+    if (err == 0)
+        err = kinode_permit(f->task, in, (kfile_reads(f) ? R_OK : 0) | (changes ? W_OK : 0));
     if (err == 0)
         err = kernel_call(f->task, rq);
     if (err < 0)

@@ -95,6 +95,7 @@ void kinode_set_attrs(struct kinode *in, const struct fuse_attr_out *reply)
     require_same_type(in, &reply->attr);
     in->info = info_of(&reply->attr);
     in->attrs_until_us = in->size_until_us = expiry_us(reply->attr_valid, reply->attr_valid_nsec);
+    in->rights_until_us = in->attrs_until_us;
     in->lacks_privileges = false;
     kinode_overtake(in);
     drops_pages =
@@ -126,7 +127,7 @@ void kinode_overtake(struct kinode *in)
 /* fuse_invalidate_attr() */
 void kinode_expire(struct kinode *in)
 {
-    in->attrs_until_us = in->size_until_us = 0;
+    in->attrs_until_us = in->size_until_us = in->rights_until_us = 0;
 }
 
 /* fuse_update_ctime() */
@@ -140,7 +141,7 @@ void kinode_note_write(struct kinode *in, uint64_t end)
 {
     in->info.size = max_u64(in->info.size, end);
     kinode_overtake(in);
-    kinode_expire(in);
+    in->attrs_until_us = in->size_until_us = 0;
 }
 
 /* fuse_dir_changed() */
@@ -156,9 +157,11 @@ static int ask(struct task *t, struct kinode *in, struct fuse_getattr_in args,
 {
     uint64_t version = t->kernel->attr_version;
     struct fuse_attr_out reply = {0};
-    int err = kernel_call(
-        t, (struct kernel_request){FUSE_GETATTR, in, {BYTES_OF(args)}, REPLY_IN(reply)});
+    int err;
 
+    in->lacks_acl = false;
+    err = kernel_call(t,
+                      (struct kernel_request){FUSE_GETATTR, in, {BYTES_OF(args)}, REPLY_IN(reply)});
     if (err < 0)
         return err;
     update(in, &reply, version);
@@ -176,6 +179,14 @@ int kinode_stat(struct task *t, struct kinode *in, struct file_info *out)
         return ask(t, in, (struct fuse_getattr_in){0}, out);
     *out = in->info;
     return 0;
+}
+
+/* fuse_perm_getattr() */
+int kinode_refresh(struct task *t, struct kinode *in)
+{
+    struct file_info unused;
+
+    return ask(t, in, (struct fuse_getattr_in){0}, &unused);
 }
 
 /* fuse_update_attributes() */
@@ -210,6 +221,7 @@ struct kinode *kinode_get(struct kernel *k, const struct fuse_entry_out *e, uint
         list_insert(&k->inodes, &in->link);
     }
     in->n_lookups++;
+    in->lacks_acl = false;
     update(kinode_ref(in), &attrs, version);
     return in;
 }

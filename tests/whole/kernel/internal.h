@@ -38,6 +38,8 @@ struct kinode {
     struct file_info info;
     uint64_t attr_version;                  /* of the kernel, when `info` last changed */
     uint64_t attrs_until_us, size_until_us; /* all of `info`, or its size, is valid before then */
+    uint64_t rights_until_us;               /* and its mode and owner */
+    bool lacks_acl;                         /* i_acl is cached */
     bool is_resizing;                       /* FUSE_I_SIZE_UNSTABLE */
     bool lacks_privileges;                  /* S_NOSEC */
     bool is_linkable;                       /* I_LINKABLE */
@@ -160,6 +162,14 @@ void kinode_note_new_entries(struct kinode *dir);
 /* These send GETATTR unless the answer is cached. */
 int kinode_stat(struct task *t, struct kinode *in, struct file_info *out);
 int kfile_update_size(struct open_file *f);
+int kinode_refresh(struct task *t, struct kinode *in); /* sends it in any case */
+
+/* --- permissions (permissions.c). All but the first may send requests. --- */
+
+bool kernel_checks_permissions(const struct kernel *k);
+int kinode_permit(struct task *t, struct kinode *in, unsigned wanted); /* R_OK, W_OK and X_OK */
+int kinode_permit_removal(struct task *t, struct kinode *dir, const struct kinode *victim);
+int kinode_permit_change(struct task *t, struct kinode *in, const struct fuse_setattr_in *args);
 
 /* --- pages (pages.c). Ranges are in bytes, without their end. All but the last may block. --- */
 

@@ -4,7 +4,7 @@
  * It speaks the FUSE protocol to the real libfuse and handlers. Like Linux, it locks inodes and
  * pages, and repeats a path walk after ESTALE. It keeps names, attributes and pages for as long as
  * the mount's replies and notifications allow. Its rules name the functions of Linux 6.1 that they
- * follow. It checks no permissions, and maps no files.
+ * follow. It checks modes and owners, but knows no ACLs, and maps no files.
  *
  * Calls block, and return -errno, which is -ENOTCONN once the mount has gone. They fail by
  * themselves where Linux does, as with EISDIR, ENOTDIR or EBADF. Paths are relative to the mount's

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 /* --- making --- */
 
@@ -60,7 +61,7 @@ static int try_make(struct walk *w, const char *path, const struct creation *c)
         w->is_last_try = true;
     else if (d->inode != NULL)
         err = -EEXIST;
-    else
+    else if ((err = kinode_permit(w->task, at.dir->inode, W_OK | X_OK)) == 0)
         err = (c->linked != NULL ? send_link : send_creation)(w->task, at, c, &d);
     dentry_unref(d);
     rw_unlock(&at.dir->inode->lock);
@@ -130,12 +131,12 @@ int sys_link(struct task *t, const char *from, const char *to)
 /* --- removing --- */
 
 /* may_delete() */
-static int check_victim(const struct dentry *d, bool must_be_dir)
+static int check_victim(struct task *t, struct place at, const struct dentry *d, bool must_be_dir)
 {
-    if (d->inode == NULL)
-        return -ENOENT;
-    if (dentry_is_dir(d) == must_be_dir)
-        return 0;
+    int err = d->inode != NULL ? kinode_permit_removal(t, at.dir->inode, d->inode) : -ENOENT;
+
+    if (err < 0 || dentry_is_dir(d) == must_be_dir)
+        return err;
     return must_be_dir ? -ENOTDIR : -EISDIR;
 }
 
@@ -183,7 +184,7 @@ static int try_remove(struct walk *w, const char *path, uint32_t opcode)
     rw_lock(&at.dir->inode->lock, true);
     err = look_up_locked(w->task, at, w->revalidates, &d);
     if (err == 0)
-        err = check_victim(d, opcode == FUSE_RMDIR);
+        err = check_victim(w->task, at, d, opcode == FUSE_RMDIR);
     if (err == 0)
         err = send_removal(w->task, at, opcode, d);
     dentry_unref(d);
@@ -283,6 +284,23 @@ static int send_rename(struct task *t, const struct renaming *r)
     return err;
 }
 
+/* vfs_rename(): a directory that gets another parent must be writable. */
+static int check_rename(struct task *t, const struct renaming *r)
+{
+    bool exchanges = r->flags & RENAME_EXCHANGE, moves = r->from.dir != r->to.dir;
+    int err = check_victim(t, r->from, r->source, dentry_is_dir(r->source));
+
+    if (err == 0 && r->target->inode == NULL)
+        err = kinode_permit(t, r->to.dir->inode, W_OK | X_OK);
+    else if (err == 0)
+        err = check_victim(t, r->to, r->target, dentry_is_dir(exchanges ? r->target : r->source));
+    if (err == 0 && moves && dentry_is_dir(r->source))
+        err = kinode_permit(t, r->source->inode, W_OK);
+    if (err == 0 && moves && exchanges && dentry_is_dir(r->target))
+        err = kinode_permit(t, r->target->inode, W_OK);
+    return err;
+}
+
 /* do_renameat2(): a cached target is trusted only for an exchange (LOOKUP_RENAME_TARGET). */
 static int rename_locked(struct walk *w, struct renaming *r)
 {
@@ -304,8 +322,7 @@ static int rename_locked(struct walk *w, struct renaming *r)
         return exchanges ? -EINVAL : -ENOTEMPTY;
     if (r->source->inode == r->target->inode)
         return 0;
-    if (r->target->inode != NULL && !exchanges)
-        err = check_victim(r->target, dentry_is_dir(r->source));
+    err = check_rename(w->task, r);
     return err < 0 ? err : send_rename(w->task, r);
 }
 

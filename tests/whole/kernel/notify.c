@@ -79,6 +79,7 @@ static int invalidate_inode(struct kernel *k, struct span body)
     tally_add(TOPIC_REQUEST, args.off < 0 ? "notify: attributes" : "notify: pages", 1);
     kinode_overtake(in);
     kinode_expire(in);
+    in->lacks_acl = false;
     if (args.off >= 0)
         pages_invalidate(in, (uint64_t)args.off,
                          args.len > 0 ? (uint64_t)(args.off + args.len) : FILE_END);

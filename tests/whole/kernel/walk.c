@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "tests/whole/report/tally.h"
 
@@ -119,12 +120,16 @@ static int walk_once(struct task *t, const char *path, const char *end, bool rev
 
         len = strcspn(path, "/");
         (void)snprintf(name, sizeof(name), "%.*s", (int)len, path);
-        err = len < NAME_CAP ? step(t, (struct place){d, name}, revalidates, &next) : -ENAMETOOLONG;
+        err = len < NAME_CAP ? kinode_permit(t, d->inode, X_OK) : -ENAMETOOLONG;
+        if (err == 0)
+            err = step(t, (struct place){d, name}, revalidates, &next);
         dentry_unref(d);
         d = next;
         if (err == 0 && path[len] == '/' && !dentry_is_dir(d))
             err = S_ISLNK(d->inode->info.mode) ? -ELOOP : -ENOTDIR;
     }
+    if (err == 0 && *end != '\0') /* the caller looks up the last component */
+        err = kinode_permit(t, d->inode, X_OK);
     if (err < 0)
         dentry_unref(d);
     else

@@ -65,6 +65,8 @@ static void add_options(const struct seat *s, struct buf *out)
     buf_addf(out, ",lock_lease=%u", world.lock_lease_s);
     if (s->feed == FEED_TURNED_OFF)
         buf_add_str(out, ",attr_timeout=0");
+    if (s->ignores_permissions)
+        buf_add_str(out, ",no_permissions");
     if (world.dirty_budget != 0 && s->mode == MODE_HARD) /* so that requests are parked */
         buf_add_str(out, ",max_threads=2");
     if (len > 0)
