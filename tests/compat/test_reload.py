@@ -32,12 +32,12 @@ def version_of(path):
 @pytest.fixture
 def make_old_mount(release, cluster, make_mount, monkeypatch):
     """The new program is installed at the path of each mount already."""
-    def make(*options):
+    def make(*options, permissions="default_permissions"):
         installed = cluster.dir / "kvfs"
         shutil.copy(release.build() / "fs/kvfs", installed)
         with monkeypatch.context() as patch:
             patch.setattr(kvtest, "KVFS", str(installed))
-            mount = make_mount("restart", "writeback=3600", *options)
+            mount = make_mount("restart", "writeback=3600", permissions, *options)
         assert mount.status()["version"] == release.name
         installed.unlink()
         shutil.copy(kvtest.KVFS, installed)
@@ -61,6 +61,24 @@ def upgrade(mount):
     restarts.reload(mount)
     kvtest.soon(lambda: runs_new_program(mount), True)
     assert mount.status()["version"] == version_of(kvtest.KVFS)
+
+
+@with_previous_release
+def test_a_mount_without_the_checks_of_the_kernel_keeps_its_worker_and_its_own_checks(make_old_mount):
+    mount = make_old_mount(permissions="rw")
+    (mount.path / "secret").touch(0)
+    done = restarts.try_reload(mount)
+    assert done.returncode == 32 and "permission checks" in done.stderr and "mount again" in done.stderr
+    assert restarts.crash(mount) and not runs_new_program(mount)
+    unprivileged = ["setpriv", "--bounding-set", "-all", "--inh-caps", "-all"] if os.getuid() == 0 else []
+    assert "denied" in subprocess.run([*unprivileged, "cat", mount.path / "secret"],
+                                      capture_output=True, text=True, check=False).stderr
+
+
+@with_previous_release
+@pytest.mark.parametrize("permissions", ["allow_other", "no_permissions"])
+def test_a_mount_that_needs_no_checks_from_its_worker_is_upgraded(make_old_mount, permissions):
+    upgrade(make_old_mount(permissions=permissions))
 
 
 @with_previous_release

@@ -105,7 +105,7 @@ def privileged(t):
         run("unshare", "-Ur", "cp", "--preserve=xattr", m / "labelled", m / "labelled-copy")
         eq(os.listxattr(m / "labelled-copy"), ["user.a"])
 
-    with t.claim("a file capability counts only on a mount with suid"):
+    with t.claim("a file capability counts only on a mount with allow_suid"):
         shutil.copy(shutil.which("cat"), m / "cat")
         run("setcap", "cap_net_raw=ep", m / "cat")
         for top, want in (m, "2000"), (n, "0000"):
@@ -138,8 +138,8 @@ def remount(t):
 with Claims() as t, Cluster(fsync="never") as c:
     need_root()
     os.chmod(c.dir, 0o755)
-    m = c.mount("m", ["allow_other", "default_permissions", "suid", "timeout=30"]).path
-    n = c.mount("n", ["allow_other", "default_permissions", "timeout=30"]).path
+    m = c.mount("m", ["allow_other", "allow_suid", "timeout=30"]).path
+    n = c.mount("n", ["allow_other", "timeout=30"]).path
     for mount in m, n:
         wait_feed(mount, c.n)
     acls(t)

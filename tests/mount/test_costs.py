@@ -24,9 +24,9 @@ def mounted(name, *options):
     return m.path
 
 
-def calls_served(mount):
+def calls_served(status_files):
     """Without RELEASE, which is asynchronous."""
-    counts = re.findall(r'kvfs_call_seconds_count{call="(\w+)"} (\d+)', (mount / ".kvfs/metrics").read_text())
+    counts = re.findall(r'kvfs_call_seconds_count{call="(\w+)"} (\d+)', (status_files / "metrics").read_text())
     return sum(int(n) for call, n in counts if call != "release")
 
 
@@ -78,10 +78,10 @@ def read(path):
     os.close(fd)
 
 
-def calls_of(directory, operation):
+def calls_of(status_files, directory, operation):
     """Without the calls that read the metrics."""
-    idle = each(calls_served, directory, lambda _: None)[-1]
-    return [n - idle for n in each(calls_served, directory, operation)]
+    idle = each(lambda _: calls_served(status_files), directory, lambda _: None)[-1]
+    return [n - idle for n in each(lambda _: calls_served(status_files), directory, operation)]
 
 
 def count_default(a):
@@ -120,15 +120,27 @@ def count_default(a):
             os.close(fd)
             eq(os.listdir(a / what), [])
 
-    for what, operation, calls in ("create", write, 5), ("overwrite", write, 3), ("read", read, 4), ("reread", read, 3):
-        with t.claim(f"FUSE calls of {what}: {calls}"):
-            check_costs(calls_of(a / "calls", operation), (40, calls))
-
-    with t.claim("a write takes one FUSE call and no request: nobody asks for security.capability"):
-        with open(a / "calls/many", "wb", buffering=0) as f:
+    # The attributes of the root, and those that a lookup brings, expire within a second of the true clock.
+    with entered(a / ".kvfs") as status_files, entered(a / "calls") as inside:
+        count_calls(status_files, inside)
+        with t.claim("a write takes no request"), open(inside / "many", "wb", buffering=0) as f:
             f.write(b"first")
-            check_costs(calls_of(a / "calls", lambda _: f.write(b"x")), (40, 1))
-            check_costs(each(requests_sent, a / "calls", lambda _: f.write(b"x")), (40, 0))
+            check_costs(costs_of(lambda: requests_sent(a), f.write, [b"x"] * 40), (40, 0))
+
+
+def count_calls(status_files, directory):
+    """The kernel asks for the attributes that it checks, and after those again for security.capability."""
+    (directory / "first").touch()
+    for what, operation, calls in ("create", write, 6), ("overwrite", write, 6), ("read", read, 5), ("reread", read, 4):
+        with t.claim(f"FUSE calls of {what}: {calls}"):
+            costs = calls_of(status_files, directory, operation)
+            eq(statistics.mode(costs), calls)
+            check_waste(sum(costs), 40 * calls)  # the feed may overtake a write, and revoke the directory's attributes
+
+    with t.claim("a write takes one FUSE call: nobody asks for security.capability"):
+        with open(directory / "counted", "wb", buffering=0) as f:
+            f.write(b"first")
+            check_costs(calls_of(status_files, directory, lambda _: f.write(b"x")), (40, 1))
 
 
 def count_nocto(nocto):
@@ -169,7 +181,7 @@ with Claims() as t, PausableCluster(n=1, rf=1, fsync="never") as c:
             c.http("PUT", f"/kv/{key}", b"")
     for name, data in WALKED.items():
         c.http("PUT", f"/kv/walk/{name}", data)
-    with TimelessMount(c, "counted") as counted:
+    with TimelessMount(c, "counted", ["attr_timeout=3600"]) as counted:
         count_default(counted.path)
     with TimelessMount(c, "counted", ["nocto"]) as counted:
         count_nocto(counted.path)

@@ -72,9 +72,9 @@ def cost_of_listing(a, b, change):
     return n
 
 
-def calls(mount, name):
+def calls(status_files, name):
     """How many calls of this kind the kernel has made to the mount."""
-    lines = (mount / ".kvfs/metrics").read_text().splitlines()
+    lines = (status_files / "metrics").read_text().splitlines()
     return sum(int(line.rsplit(" ", 1)[1]) for line in lines if line.startswith(f'kvfs_call_seconds_count{{call="{name}"}}'))
 
 
@@ -369,9 +369,10 @@ with Claims() as t, Cluster() as c:
         try:
             os.fstat(fd)
             os.fchmod(fd, 0o755)
-            counts = [calls(a, "getattr"), calls(a, "getattr")]  # reading the counter adds some itself
-            os.fstat(fd)
-            eq(calls(a, "getattr") - counts[1] - (counts[1] - counts[0]), 1)
+            with entered(a / ".kvfs") as status_files:  # a walk through the root may add one
+                counts = [calls(status_files, "getattr") for _ in range(2)]  # reading the counter adds some itself
+                os.fstat(fd)
+                eq(calls(status_files, "getattr") - counts[1] - (counts[1] - counts[0]), 1)
         finally:
             os.close(fd)
 

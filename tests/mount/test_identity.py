@@ -48,7 +48,7 @@ with Claims() as t, Cluster(fsync="never") as c:
     need_root()
     os.umask(0o022)
     os.chmod(c.dir, 0o755)
-    m, n = (c.mount(name, ["allow_other", "suid", "timeout=30"]).path for name in "mn")
+    m, n = (c.mount(name, ["allow_other", "allow_suid", "timeout=30"]).path for name in "mn")
     for mount in m, n:
         wait_feed(mount, c.n)
 

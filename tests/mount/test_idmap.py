@@ -80,7 +80,7 @@ def test_a_user_without_a_mapping_creates_nothing(mapped):
 
 def test_it_takes_the_option_and_the_kernels_permission_checks(cluster, make_mount, stack):
     assert failure(stack.enter_context, bound(make_mount("allow_other").path, id_mapped=True)) == "EINVAL"
-    for options in "allow_idmap", "allow_idmap,default_permissions,allow_root":
+    for options in "allow_idmap,no_permissions", "allow_idmap,allow_root":
         done = subprocess.run([kvtest.KVFS, cluster.config_path, cluster.dir / "absent", "-o", options],
                               capture_output=True, text=True, check=False)
         assert done.returncode != 0 and "option allow_idmap needs" in done.stderr

@@ -74,7 +74,7 @@ def files_of(top):
 
 with Claims() as t, Cluster(fsync="never") as c, tempfile.TemporaryDirectory(dir="/var/tmp") as disk:
     need_root()
-    m, n = (c.mount(name, ["timeout=30", "default_permissions"]).path for name in "mn")
+    m, n = (c.mount(name, ["timeout=30"]).path for name in "mn")
     for i, (what, script) in enumerate(SCRIPTS.items()):
         with t.claim(what):
             for top in pathlib.Path(disk), m:

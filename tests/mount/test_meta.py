@@ -630,7 +630,7 @@ print(found[b"."], found[b".."])
 with Claims() as t, Cluster() as c:
     need_root()
     os.chmod(c.dir, 0o755)
-    options = ("default_permissions", "allow_other", "dev", "suid", "writeback=600")
+    options = ("allow_other", "allow_dev", "allow_suid", "writeback=600")
     mnt = c.mount(options=options).path
     second = c.mount("other", [*options, "attr_timeout=0"])  # keeps nothing
     other = second

@@ -107,10 +107,9 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
             (top / name).rmdir()
             (top / "copy").rmdir()
 
-    with t.claim("noacl is refused where the kernel checks permissions"):
-        for option in "default_permissions", "allow_other":
-            done = subprocess.run([KVFS, c.config_path, top, "-o", f"noacl,{option}"], capture_output=True, text=True)
-            eq((done.returncode, "noacl cannot be combined" in done.stderr), (1, True), done.stderr)
+    with t.claim("noacl is refused for a mount of several users"):
+        done = subprocess.run([KVFS, c.config_path, top, "-o", "noacl,allow_other"], capture_output=True, text=True)
+        eq((done.returncode, "noacl cannot be combined" in done.stderr), (1, True), done.stderr)
 
     with t.claim("a chmod of the root that changes nothing stores nothing"):
         top.chmod(0o755)

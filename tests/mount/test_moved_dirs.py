@@ -204,7 +204,7 @@ with Claims() as t, Cluster(fsync="never", args=["--open"]) as c:  # ALICE lists
                 eq(sorted(os.listdir(n / f"release{i}/out")), ["_SUCCESS", *parts])
 
     with (contextlib.closing(Tripwire(c)) as wire,
-          Mount(wire.config_path, c.dir / "victim", ["default_permissions"]) as victim):
+          Mount(wire.config_path, c.dir / "victim") as victim):
         reader = c.mount("reader", ["ro", "attr_timeout=0", "timeout=30"]).path
         writer = c.mount("writer", ["attr_timeout=0", "timeout=30"]).path
 

@@ -109,7 +109,7 @@ def test_queued_calls_fail_at_the_limit_of_hard(cluster, make_mount, stack):
         assert p.wait(LIMIT_S) == 0
 
 
-@pytest.mark.parametrize("permissions", ["rw", "default_permissions"])
+@pytest.mark.parametrize("permissions", ["no_permissions", "default_permissions"])
 def test_a_mount_without_a_free_thread_shows_its_directories_and_stops(cluster, make_mount, stack, permissions):
     if permissions != "rw":
         not_on("container", "the mount cannot tell that its owner is calling")
