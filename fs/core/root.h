@@ -20,7 +20,7 @@ int root_load(struct fs *fs, struct caller *who, uint32_t timeout_ms);
 /* Updates the attributes of `root`. Blocks briefly at most, and without a quorum keeps the last
  * known ones: umount and the path to .kvfs must work during an outage. */
 void root_refresh(struct fs *fs, struct caller *who, struct inode *root);
-/* Returns the mark under which the attributes were last read; {0} if the feed did not cover that. */
+/* Returns the mark under which the attributes were last read; {0} if no feed covered that. */
 struct cache_mark root_mark(struct fs *fs);
 /* Changes a list of extended attributes and the mode, once per try, as an edit_fn does. */
 typedef int xattrs_edit_fn(void *ctx, const struct record *cur, struct buf *xattrs, struct meta *m);

@@ -179,7 +179,8 @@ static int follow(struct fs *fs, struct caller *who, struct span prefix, struct 
             err = read_marker(fs, who, buf_span(out), &res);
         if (err == 0 && res.lone)
             err = -EAGAIN;
-        if (err == 0 && (!record_is_live(&res.rec.rec) || record_file_id(&res.rec.rec) != left.file))
+        if (err == 0 &&
+            (!record_is_live(&res.rec.rec) || record_file_id(&res.rec.rec) != left.file))
             err = record_forward(&res.rec.rec, left.file, &to) && key_is_marker(to) ? LOOK_AGAIN
                                                                                     : -ENOENT;
     }

@@ -26,7 +26,7 @@ enum worker_role { WORKER_FIRST, WORKER_RELOADED, WORKER_RESTARTED };
 
 enum ipc_type {
     /* To the worker. Each comment begins with the fields that the message uses, if any. */
-    IPC_START,     /* role, restarts, cluster_id; text: the token file's path, if an option has it */
+    IPC_START,     /* role, restarts, cluster_id; text: the option token_file, if any */
     IPC_SERVE,     /* device. No other worker uses the memory files any more. */
     IPC_HAND_OVER, /* the next worker is ready */
     /* In both directions: */

@@ -14,7 +14,7 @@ struct joining {
     const struct options *opts;
     struct mount *mount;
     struct tree_hold *hold;
-    void (*on_bound)(uint64_t cluster_id); /* the mount will use no other; any thread; may be NULL */
+    void (*on_bound)(uint64_t cluster_id); /* it will use no other; any thread; may be NULL */
 
     struct bg_task task;
     int logged_err;

@@ -138,7 +138,8 @@ static void check_overlap(struct tree_hold *h)
     if (h->tenant == NULL)
         found = tenancies_visit(&io, fs_subdir(fs), warn_of_tenancy, h);
     else
-        found = tree_locks_visit(fs->cluster, fs_subdir(fs), OVERLAP_TIMEOUT_MS, warn_of_tree_lock, h);
+        found =
+            tree_locks_visit(fs->cluster, fs_subdir(fs), OVERLAP_TIMEOUT_MS, warn_of_tree_lock, h);
     if (found >= 0)
         h->is_shared = found > 0;
 }

@@ -153,8 +153,7 @@ static int change_subdir(struct changing *c, struct caller *who, enum reach reac
 int change_store(struct fs *fs, struct caller *who, struct inode *in, enum reach reach,
                  const struct record_change *change)
 {
-    bool checks =
-        fs->checks_permissions && reach != REACH_HANDLE && !caller_is_root(who);
+    bool checks = fs->checks_permissions && reach != REACH_HANDLE && !caller_is_root(who);
     struct meta known = inode_attrs(fs->inodes, in).meta;
     struct changing c = {.fs = fs,
                          .in = in,

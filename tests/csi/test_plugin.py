@@ -67,8 +67,8 @@ def test_hostile_volumes_are_refused(worker):
     for handle in b"", b"..", b"../b", b"a/b", b"/a", b"a,suid", b"a\0b", b"-a", b"$a", b"a\n", b"\xff", b"a" * 129:
         with refused("INVALID_ARGUMENT: .*volume handle"):
             Volume(worker, MANY).stage(handle=handle)
-    for option in ("token_file=x", "subdir=volumes/b", "allow_suid", "allow_dev", "ro,suid", "uid=0,suid", "exclusive", "uid", "",
-                   "memory=1G,suid", "uid=1G"):
+    for option in ("token_file=x", "subdir=volumes/b", "allow_suid", "allow_dev", "ro,suid", "uid=0,suid",
+                   "exclusive", "uid", "", "memory=1G,suid", "uid=1G"):
         with refused("INVALID_ARGUMENT: .*mount option"):
             Volume(worker, MANY, option).stage()
     for volume, fields, cause in [(Volume(worker, MANY, *["ro"] * 33), {}, "more than 32"),

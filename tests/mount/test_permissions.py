@@ -29,7 +29,8 @@ rename('d/file', 'd/new'); rename('own', 'd/file'); rename('d/sub', 'd/new'); re
 chmod('d/file', 0o2755) or stat('d/file').st_mode; chown('d/file', getuid(), -1); chown('d/file', -1, 61003)
 chown('d/file', -1, 61002); utime('d/file'); utime('d/file', (1, 1)); getxattr('d/file', 'user.a')
 setxattr('d/file', 'user.a', b'b'); [access('d/file', wanted) for wanted in (R_OK, W_OK, X_OK)]
-spawnl(P_WAIT, 'd/file', 'file'); link('d/file', 'new'); close(open('d/file', O_RDONLY | O_TRUNC)) or stat('d/file').st_size
+spawnl(P_WAIT, 'd/file', 'file'); link('d/file', 'new')
+close(open('d/file', O_RDONLY | O_TRUNC)) or stat('d/file').st_size
 chown('d/file', -1, getgid()) or stat('d/file').st_mode; close(open('d/fifo', O_RDWR))
 close(open('d/link', O_CREAT | O_NOFOLLOW | O_WRONLY)); stat('d/link').st_size
 """.replace("\n", "; ").strip("; ").split("; ")

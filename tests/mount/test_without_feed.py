@@ -8,8 +8,9 @@ import time
 
 import pytest
 
+from clusters.costs import entered
 from failures.outages import opened, outage
-from kvtest import eq, metric, requests_sent, soon, wait_feed
+from kvtest import eq, metric, soon, wait_feed
 
 OUTAGE_S = 60
 DATA = os.urandom(3 << 20)
@@ -54,12 +55,17 @@ def test_an_unchanged_file_costs_one_round_a_second_and_keeps_its_pages(cluster,
     cluster.http("PUT", "/kv/f", DATA[:500_000])
     reader = opened(stack, mount.path / "f", "rb")
     eq(reader.readall(), DATA[:500_000])
-    began, before, n_bytes = time.monotonic(), requests_sent(mount.path), n_read(mount)
+    status_files = stack.enter_context(entered(mount.path / ".kvfs"))  # a walk through the root costs a round
+
+    def n_sent():
+        return metric((status_files / "metrics").read_text(), "kvfs_peer_requests_total")
+
+    n_bytes, began, before = n_read(mount), time.monotonic(), n_sent()
 
     def n_requests():
         for offset in 0, 499_990, 500_000:
             eq(os.pread(reader.fileno(), 100, offset), DATA[:500_000][offset:offset + 100])
-        return requests_sent(mount.path) - before
+        return n_sent() - before
 
     soon(lambda: n_requests() > 2 * cluster.n, True)
     assert n_requests() <= cluster.n * (time.monotonic() - began + 1)

@@ -11,6 +11,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl
 from kvtest import KVFS, SHORT_TIMEOUT, Claims, eq, meanwhile, soon, wait_feed, wait_until, with_steady_feed
+from clusters.costs import entered
 from clusters.tokens import TokenCluster
 from host.users import failure
 from features.writebehind import barrier, contents, gauge, unstored
@@ -44,12 +45,13 @@ def directory(name):
 def calls(action):
     """Counts the FUSE calls of an action, apart from those that open, read and close files."""
     def read():
-        text = (top / ".kvfs/metrics").read_text()
+        text = (status_files / "metrics").read_text()
         return {call: int(n) for call, n in re.findall(r'kvfs_call_seconds_count{call="(\w+)"} (\d+)', text)}
 
-    first, before = read(), read()
-    action()
-    after = read()
+    with entered(top / ".kvfs") as status_files:  # the attributes of the root expire each second
+        first, before = read(), read()
+        action()
+        after = read()
     return {call: after[call] - 2 * before.get(call, 0) + first.get(call, 0) for call in after}
 
 
@@ -202,9 +204,9 @@ def kernel_caches():
         eq((n["write"], n.get("getxattr", 0)), (2 * len(names), 0))
         barrier(top)
 
-    with t.claim("reading a file again, and its stat, ask for no attributes"):
+    with t.claim("reading a file again, and its stat, ask for no attributes"), entered(here) as inside:
         def read_all():
-            for path in names:
+            for path in (inside / name.name for name in names):
                 eq((len(path.read_bytes()), path.stat().st_size), (5100, 5100))
 
         def count():

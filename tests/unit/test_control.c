@@ -37,7 +37,7 @@ static struct world *world_new(void)
     assert_int_equal(fs_new(&(struct fs_opts){.cluster = testbed_connect(w->bed)}, &w->fs), 0);
     opts = (struct control_opts){.source = {w->fs, w->callers, w->metrics, .mountpoint = "/mnt"}};
     assert_int_equal(control_new(&opts, &w->control), 0);
-    caller_begin(w->callers, CALL_OPEN, 10, 20, 0, &w->who);
+    caller_begin(w->callers, CALL_OPEN, 0, 0, 0, &w->who);
     return w;
 }
 
@@ -149,6 +149,7 @@ static void files_that_are_not_stored_are_shown(void **state)
     (void)state;
     assert_int_equal(fs_create(w->fs, &w->who, 1, "f", 0644, O_WRONLY | O_CREAT, &e, &h), 0);
     assert_int_equal(fs_write(w->fs, &w->who, h, 0, span_str("12345"), false), 0);
+    w->who.uid = 61001;
     assert_text_has(w, "status", "\"dirty\":[],\"n_dirty\":1"); /* others see no names */
     w->who.uid = 0;
     assert_text_has(w, "status",

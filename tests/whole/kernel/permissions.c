@@ -75,8 +75,9 @@ int kinode_permit_removal(struct task *t, struct kinode *dir, const struct kinod
 int kinode_permit_change(struct task *t, struct kinode *in, const struct fuse_setattr_in *args)
 {
     const uint32_t touch = FATTR_ATIME_NOW | FATTR_MTIME_NOW;
-    bool gives_away = ((args->valid & FATTR_UID) && args->uid != in->info.uid) ||
-                      ((args->valid & FATTR_GID) && args->gid != in->info.gid && args->gid != t->gid);
+    bool gives_away =
+        ((args->valid & FATTR_UID) && args->uid != in->info.uid) ||
+        ((args->valid & FATTR_GID) && args->gid != in->info.gid && args->gid != t->gid);
 
     if (!kernel_checks_permissions(t->kernel) || t->uid == 0 || (args->valid & FATTR_SIZE))
         return 0;
