@@ -45,7 +45,10 @@ static int try_open(struct program *user, struct key key, int flags)
     return err < 0 ? err : sys_close(f, false);
 }
 
-/* An open needs no time to learn of a change, and a descriptor keeps the rights of its open. */
+/*
+ * An open is denied a lost right at once, while the kernel may take a second to learn of other
+ * changes. A descriptor keeps the rights of its open.
+ */
 static void meet_file(struct program *root, struct program *user, struct key key)
 {
     static const unsigned wanted[] = {[O_RDONLY] = R_OK, [O_WRONLY] = W_OK, [O_RDWR] = R_OK | W_OK};
@@ -57,6 +60,9 @@ static void meet_file(struct program *root, struct program *user, struct key key
         struct rights r = change_rights(root, key);
         int flags = (int)draw_between(O_RDONLY, O_RDWR);
 
+        if (!allows(r, wanted[flags]))
+            expect(try_open(user, key, flags), -EACCES, "open", r);
+        await_caches();
         expect(try_open(user, key, flags), allows(r, wanted[flags]) ? 0 : -EACCES, "open", r);
         expect(sys_chmod(BY_PATH(&user->task, key.text), r.mode), r.uid == USER ? 0 : -EPERM,
                "chmod", r);
@@ -100,7 +106,9 @@ void meet_modes(struct program *root)
     user->task.uid = user->task.gid = USER;
     require_success(root, do_mkdir(root, dir.text));
     require_success(root, VETTED(root, dir, sys_chmod(BY_PATH(&root->task, dir.text), 0777)));
+    net_set_stream_lag(s->seat->machine, chance(700) ? 100 * VT_MS : 0);
     meet_file(root, user, key_of(MODES_DIR "/file"));
+    net_set_stream_lag(s->seat->machine, 0);
     meet_directory(root, user, key_of(MODES_DIR "/dir"));
     session_stop(s, false);
     session_await_end(s);
