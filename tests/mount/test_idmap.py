@@ -83,7 +83,7 @@ def test_it_takes_the_option_and_the_kernels_permission_checks(cluster, make_mou
     for options in "allow_idmap,no_permissions", "allow_idmap,allow_root":
         done = subprocess.run([kvtest.KVFS, cluster.config_path, cluster.dir / "absent", "-o", options],
                               capture_output=True, text=True, check=False)
-        assert done.returncode != 0 and "option allow_idmap needs" in done.stderr
+        assert done.returncode != 0 and "allow_idmap" in done.stderr and "cannot be combined" in done.stderr
 
 
 CHANGES = {"write": (0, lambda fd: os.write(fd, b"new")),
