@@ -263,8 +263,9 @@ bool kernel_may_have_stalled(struct inode_table *t, const struct caller *who, st
 
     table_lock(t);
     (void)kernel_has_name_locked(in); /* ends a name that is due */
+    /* The first try may have been refused early, in the GETATTR of its permission check. */
     may = in->kind == INODE_FILE && n->ended_key.len > 0 && who->begun_us >= n->ended_us &&
-          reached_us_locked(t, who, in) < n->dropped_us;
+          reached_us_locked(t, who, in) < n->dropped_us && !was_refused_since_expiry(n, who);
     table_unlock(t);
     return may || may_have_missed_move(t, who, in->misled_us);
 }
