@@ -102,8 +102,6 @@ struct inode *fs_inode_if(struct fs *fs, struct file *f, const struct found *fil
 int fs_store_for_rename(struct caller *who, struct file *f);
 /* Returns the attributes of a whiteout that the caller leaves. (rename.c) */
 struct meta fs_whiteout(const struct caller *who);
-/* Brings the inode's record up to date, as far as stat needs. h: as for fs_getattr(). */
-int fs_revalidate(struct fs *fs, struct caller *who, struct inode *in, struct handle *h);
 /* Fills *out with the attributes that programs see: the inode's, with changes made here that the
  * cluster does not have yet. May wait for the kernel, see file_sync_kernel(). (attributes.c) */
 void fs_show(struct fs *fs, struct caller *who, struct inode *in, struct stat *out);

@@ -733,6 +733,13 @@ void place_join_refusal(struct fs *fs, struct caller *who, struct span prefix)
     inode_put(fs->inodes, dir);
 }
 
+int place_used_name(struct fs *fs, struct inode *in, struct buf *out)
+{
+    return inode_is_named(in) || kernel_outdated_key(fs->inodes, in, out) < 0
+               ? inode_last_key(fs->inodes, in, out)
+               : 0;
+}
+
 int name_leave(struct fs *fs, struct caller *who, struct name *n, enum reach reach, int err)
 {
     struct inode *dir = inode_ref(fs->inodes, n->dir);

@@ -62,6 +62,8 @@ void place_follow(struct fs *fs, struct caller *who, struct span key);
  * removal. Ignores errors.
  */
 void place_join_refusal(struct fs *fs, struct caller *who, struct span prefix);
+/* Gets the key by which the kernel knows a file, before a call finds that under another. */
+int place_used_name(struct fs *fs, struct inode *in, struct buf *out);
 
 /* Moves or ends the inode that a LOOKUP has contradicted, whose reply corrects the kernel. */
 int place_correct(struct fs *fs, struct caller *who, struct inode *dir);
