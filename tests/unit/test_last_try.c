@@ -153,16 +153,14 @@ static void a_silent_node_does_not_keep_a_read_from_retrying(void **state)
     assert_second_is_asked_again(f, ANS_STATE);
 }
 
-static void a_node_that_answers_only_probes_does_not_keep_a_write_from_retrying(void **state)
+/* Likewise for the last three calls of a write, whose silent node answers probes. */
+static void assert_write_retries_past_a_lost_response(struct fixture *f, enum answer_kind response)
 {
-    struct fixture *f = *state;
-    unsigned second;
+    unsigned n_calls = f->h.n_calls, second = f->h.calls[n_calls - 2]->node;
 
-    start_write(f);
-    second = f->h.calls[1]->node;
-    hand_say(&f->h, 0, ANS_PROMISE);
-    hand_answer(&f->h, 1, (struct answer){.kind = ANS_ERROR, .status = 503}, 5);
-    while (f->h.n_calls == 3 && f->err == 0) {
+    hand_say(&f->h, n_calls - 3, response);
+    hand_answer(&f->h, n_calls - 2, (struct answer){.kind = ANS_ERROR, .status = 503}, 5);
+    while (f->h.n_calls == n_calls && f->err == 0) {
         for (unsigned node = 0; node < 3; node++)
             health_answered(f->h.health, node, f->h.now_us, 1000, false, 1, 5);
         hand_run_until(&f->h, f->h.now_us + 1000);
@@ -170,6 +168,35 @@ static void a_node_that_answers_only_probes_does_not_keep_a_write_from_retrying(
     assert_int_equal(f->err, 0);
     assert_true(f->h.now_us >= HAND_START_US + TIMEOUT_MS * 1000ULL / 2);
     (void)hand_find(&f->h, MSG_PREPARE, second);
+}
+
+static void a_node_that_answers_only_probes_does_not_keep_a_write_from_retrying(void **state)
+{
+    start_write(*state);
+    assert_write_retries_past_a_lost_response(*state, ANS_PROMISE);
+}
+
+static int edit_to_patch(void *patch, const struct record *cur, struct value cur_value,
+                         struct draft *next)
+{
+    (void)cur, (void)cur_value;
+    next->patch = patch;
+    return 0;
+}
+
+static void a_lost_response_does_not_keep_the_write_of_a_tree_from_retrying(void **state)
+{
+    static struct patch zeros = {.size = 1 << 20};
+    struct write_args args = {.key = KEY, .edit = edit_to_patch, .ctx = &zeros};
+    struct fixture *f = *state;
+
+    assert_non_null(client_write(f->h.client, &args, on_written, f));
+    for (unsigned i = 0; i < 3; i++)
+        hand_say(&f->h, i, ANS_PROMISE);
+    hand_run(&f->h);
+    assert_int_equal(f->h.n_calls, 6);
+    assert_true(hand_message(&f->h, 3).record.flags & RECORD_TREE);
+    assert_write_retries_past_a_lost_response(f, ANS_ACCEPTED);
 }
 
 /* The nodes answer probes, and other transfers make progress, but the operation gets nothing. */
@@ -301,6 +328,7 @@ int main(void)
         TEST(a_silent_node_does_not_keep_a_write_from_retrying),
         TEST(a_silent_node_does_not_keep_a_read_from_retrying),
         TEST(a_node_that_answers_only_probes_does_not_keep_a_write_from_retrying),
+        TEST(a_lost_response_does_not_keep_the_write_of_a_tree_from_retrying),
         TEST(a_write_behind_other_transfers_gets_more_time),
         TEST(a_read_behind_other_transfers_gets_more_time),
         TEST(a_listing_behind_other_transfers_gets_more_time),

@@ -1,6 +1,8 @@
 /* round_outcome.c - evaluates the responses of a round, and explains why a round has failed. */
 #include "common/client/round/op.h"
 
+#include "common/base/minmax.h"
+
 struct headcount round_weight(const struct round *r, unsigned i)
 {
     if (r->layout->next == NULL)
@@ -258,21 +260,33 @@ static bool is_transient(const struct leg *leg)
 }
 
 /*
+ * True if the leg has made no progress for half a timeout. A transfer of blocks that its node lacks
+ * shows only in the operation's credit. A message that is still queued is not late.
+ */
+static bool is_overdue(const struct leg *leg)
+{
+    const struct round *r = leg->round;
+    uint64_t moved_us = max_u64(max_u64(leg->sent_us, leg->came_us),
+                                max_u64(leg->pacing.moved_us, r->op->credited_us));
+
+    return leg->sent_us != 0 && transport_now_us(r->c->opts.transport) >=
+                                    moved_us + flat_allowance_us(leg->n_bytes) + r->timeout_us / 2;
+}
+
+/*
  * True if one replica has answered 503, as in a snapshot's pause, and the missing responses are
- * half a timeout late. A node still counts as up if one message is lost, or its disk lags.
+ * overdue. A node still counts as up if one message is lost, or its disk lags.
  */
 static bool has_waited_since_refusal(const struct round *r)
 {
-    uint64_t now_us = transport_now_us(r->c->opts.transport);
     bool was_refused = false;
 
     for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++) {
         was_refused |= leg->ended && leg->err == -EHOSTDOWN && leg->body != NULL;
-        if (leg->sent && !leg->ended &&
-            (leg->n_bytes > INLINE_VALUE_MAX || now_us < leg->sent_us + r->timeout_us / 2))
+        if (leg->sent && !leg->ended && !is_overdue(leg))
             return false;
     }
-    return was_refused && r->shipment == NULL;
+    return was_refused;
 }
 
 bool round_is_stalled(const struct round *r)
