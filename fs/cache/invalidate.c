@@ -50,8 +50,11 @@ static void change_inode_locked(struct inode_table *t, const struct change *c, s
     invalidate_locked(t, c, in);
     if (c->author == AUTHOR_OTHER || c->deleted || ballot_is_none(c->version))
         attrs_unplace_locked(t, in);
-    /* This mount may have changed a moved or displaced file through another inode. */
-    if ((c->author == AUTHOR_OTHER || (in->kind == INODE_FILE && in->state > INODE_SHARED)) &&
+    /*
+     * This mount's calls update only the inode that has a name. They may have changed any other
+     * file through another inode, or have moved its key with a directory.
+     */
+    if ((c->author == AUTHOR_OTHER || (in->file != NULL && !inode_is_named(in))) &&
         (in->kind == INODE_FILE || (c->deleted && ballot_cmp(c->version, in->attrs.newest) > 0)))
         attrs_track_locked(t, in);
     in->attrs.newest = ballot_max(in->attrs.newest, c->version);

@@ -1537,6 +1537,34 @@ static void an_open_file_catches_up_when_it_is_renamed_here(void **state)
     mounted_close(&w->a, h);
 }
 
+/* No other client's report would lead to the file, which gets its changes under the new key. */
+static void an_open_link_follows_a_directory_that_is_renamed_here(void **state)
+{
+    struct world *w = *state;
+    struct mounted *a = &w->a;
+    struct buf key = {0};
+    struct fs_entry dir;
+    struct handle *h;
+    uint64_t id, tracked = 0;
+
+    testbed_follow(w->bed);
+    cache_on_live(a->fs->inodes, true);
+    mounted_put(a, "f", "old");
+    h = mounted_open(a, "f", O_RDONLY, &id);
+    assert_int_equal(fs_mkdir(a->fs, &a->root, 1, "d", 0700, &dir), 0);
+    assert_int_equal(fs_link(a->fs, &a->root, id, dir.id, "g", &(struct fs_entry){}), 0);
+    assert_int_equal(fs_unlink(a->fs, &a->root, 1, "f"), 0);
+    cache_set_tracker(a->fs->inodes, note_tracked, &tracked);
+    assert_int_equal(rename_it(a, "d", "n"), 0);
+    cache_set_tracker(a->fs->inodes, NULL, NULL);
+    assert_int_equal(tracked, id);
+    assert_true(file_follow(a->fs, &a->root, h->file));
+    assert_int_equal(inode_last_key(a->fs->inodes, handle_inode(h), &key), 0);
+    assert_true(span_eq(buf_span(&key), span_str("n/g")));
+    buf_fini(&key);
+    mounted_close(a, h);
+}
+
 static void a_synchronous_change_that_fails_does_not_raise_the_kernels_size(void **state)
 {
     struct world *w = *state;
@@ -1570,6 +1598,7 @@ int main(int argc, char **argv)
         TEST(an_open_file_adds_no_call_to_the_rename_of_its_directory),
         TEST(an_open_file_catches_up_when_its_directory_is_renamed_here),
         TEST(an_open_file_catches_up_when_it_is_renamed_here),
+        TEST(an_open_link_follows_a_directory_that_is_renamed_here),
         TEST(a_synchronous_change_that_fails_does_not_raise_the_kernels_size),
         TEST(a_flush_keeps_the_ctime_of_a_change_that_utimens_has_overridden),
         TEST(a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_open),
