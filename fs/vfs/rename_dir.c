@@ -200,6 +200,7 @@ static int exchange_with_file(struct fs *fs, struct caller *who, const struct na
                               const struct found *at_file)
 {
     struct move_args args = {.number = at_dir->meta.ino, .successor = SUCCESSOR_FILE};
+    struct cache_mark mark = cache_mark(fs->inodes, buf_span(&dir->file), buf_span(&dir->file));
     struct file *f = NULL;
     int err = check_successor(dir, at_dir);
 
@@ -211,7 +212,7 @@ static int exchange_with_file(struct fs *fs, struct caller *who, const struct na
         err = move_dir(fs, who, dir, file, args);
     if (err == 0) {
         err = inode_move(fs->inodes, fs_inode_if(fs, f, at_file), buf_span(&file->file),
-                         buf_span(&dir->file));
+                         buf_span(&dir->file), &mark);
         kernel_name_moved(fs->inodes, buf_span(&file->file), buf_span(&dir->file), false);
     }
     file_put(fs, f);

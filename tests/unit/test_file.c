@@ -1565,6 +1565,72 @@ static void an_open_link_follows_a_directory_that_is_renamed_here(void **state)
     mounted_close(a, h);
 }
 
+static void note_revoked(void *names, uint64_t parent, struct span name, uint64_t id,
+                         uint64_t due_us)
+{
+    (void)parent, (void)id, (void)due_us;
+    buf_add_span(names, name);
+}
+
+/*
+ * Renames the cached name f to g, and runs the hook before the mount has the result. names: those
+ * that are to be revoked, in order. Returns true if the open file is tracked after the hook.
+ */
+static bool rename_cached(struct world *w, testbed_hook_fn *meanwhile, const char *names)
+{
+    struct mounted *a = &w->a;
+    struct inode_table *t = a->fs->inodes;
+    struct buf revoked = {0};
+    struct handle *h;
+    uint64_t id, tracked = 0;
+
+    testbed_follow(w->bed);
+    cache_on_live(t, true);
+    mounted_put(a, "f", "old");
+    h = mounted_open(a, "f", O_RDONLY, &id);
+    assert_true(kernel_trusts_name(t, id));
+    kernel_set_ops(t, (struct kernel_ops){
+                          .revoke_name = note_revoked, .arg = &revoked, .expires_names = true});
+    cache_set_tracker(t, note_tracked, &tracked);
+    if (meanwhile != NULL)
+        testbed_after_write(w->bed, meanwhile, t);
+    assert_int_equal(rename_it(a, "f", "g"), 0);
+    cache_set_tracker(t, NULL, NULL);
+    kernel_set_ops(t, (struct kernel_ops){});
+    buf_u8(&revoked, 0);
+    assert_string_equal((const char *)revoked.data, names);
+    buf_fini(&revoked);
+    mounted_close(a, h);
+    return tracked == id;
+}
+
+static void an_undisturbed_rename_leaves_the_name_cached(void **state)
+{
+    assert_false(rename_cached(*state, NULL, ""));
+}
+
+static void break_feed(void *inodes)
+{
+    cache_on_live(inodes, false);
+}
+
+/* The first revocation waits for the directory, and by then the entry has its new name. */
+static void a_name_that_is_revoked_during_its_rename_is_revoked_again(void **state)
+{
+    (void)rename_cached(*state, break_feed, "fg");
+}
+
+static void report_deletion_of_g(void *inodes)
+{
+    cache_on_change(inodes, span_str("g"), (struct ballot){.counter = UINT64_MAX, .proposer = 7},
+                    FEED_DELETE);
+}
+
+static void a_report_that_overtakes_the_result_of_a_rename_reaches_its_file(void **state)
+{
+    assert_true(rename_cached(*state, report_deletion_of_g, "g"));
+}
+
 static void a_synchronous_change_that_fails_does_not_raise_the_kernels_size(void **state)
 {
     struct world *w = *state;
@@ -1599,6 +1665,9 @@ int main(int argc, char **argv)
         TEST(an_open_file_catches_up_when_its_directory_is_renamed_here),
         TEST(an_open_file_catches_up_when_it_is_renamed_here),
         TEST(an_open_link_follows_a_directory_that_is_renamed_here),
+        TEST(an_undisturbed_rename_leaves_the_name_cached),
+        TEST(a_name_that_is_revoked_during_its_rename_is_revoked_again),
+        TEST(a_report_that_overtakes_the_result_of_a_rename_reaches_its_file),
         TEST(a_synchronous_change_that_fails_does_not_raise_the_kernels_size),
         TEST(a_flush_keeps_the_ctime_of_a_change_that_utimens_has_overridden),
         TEST(a_truncate_by_path_cuts_what_is_stored_also_where_an_older_one_is_open),

@@ -117,7 +117,7 @@ static void a_rename_takes_the_place_of_what_was_there(void **state)
     uint64_t a = look_up(t, "a", &a_file), b = look_up(t, "b", &a_file);
     struct inode *old = inode_get(t, b), *moved = inode_get(t, a);
 
-    assert_int_equal(inode_move(t, moved, span_str("a"), span_str("b")), 0);
+    assert_int_equal(inode_move(t, moved, span_str("a"), span_str("b"), &(struct cache_mark){}), 0);
     inode_put(t, moved);
     assert_key(t, a, "b");
     assert_int_equal(old->state, INODE_DISPLACED);
@@ -154,7 +154,7 @@ static void what_was_looked_up_before_a_rename_is_looked_up_again(void **state)
     struct cache_mark mark = now(t);
     struct inode *in;
 
-    assert_int_equal(inode_move(t, NULL, span_str("x"), span_str("y")), 0);
+    assert_int_equal(inode_move(t, NULL, span_str("x"), span_str("y"), &(struct cache_mark){}), 0);
     assert_int_equal(inode_remember(t, span_str("x"), &a_file, &mark, &in), LOOK_AGAIN);
     assert_int_equal(inode_remember(t, span_str("y"), &a_file, &mark, &in), LOOK_AGAIN);
     /* Other names need not be, or lookups would never end while many files are renamed. */

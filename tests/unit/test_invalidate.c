@@ -562,11 +562,13 @@ static void pieces_of_long_names_are_not_kept(void **state)
 static void what_was_kept_under_an_old_key_does_not_count_under_a_new_one(void **state)
 {
     struct world *w = *state;
+    struct cache_mark mark;
     struct inode *in;
 
     cache_on_live(w->inodes, true);
     in = keep(w, "a", 50); /* perhaps another file of this name, seen just before the move */
-    assert_int_equal(inode_move(w->inodes, in, span_str("a"), span_str("b")), 0);
+    mark = mark_of(w, "b");
+    assert_int_equal(inode_move(w->inodes, in, span_str("a"), span_str("b"), &mark), 0);
     assert_false(is_kept(w, in));
     keep(w, "b", 3); /* versions of different keys do not compare */
     assert_true(is_kept(w, in));
