@@ -178,7 +178,8 @@ def is_like_tar(x, saved, key):
     entry, present = saved.entries[key], x.oracle.entries.get(key)
     if present is None:
         parent = x.oracle.entries.get(tree.parents(key)[0])
-        return entry.kind != "socket" and (entry.kind == "dir" or entry.links == 1) and not (parent and parent.hands_down)
+        has_one_name = entry.kind == "dir" or entry.links == 1
+        return entry.kind != "socket" and has_one_name and not (parent and parent.hands_down)
     return (present.kind == "dir") == (entry.kind == "dir") and (key in x.oracle.markers or key not in saved.markers)
 
 

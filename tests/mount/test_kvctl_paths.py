@@ -31,7 +31,8 @@ def test_a_path_on_a_mount_means_that_file(cluster, top, make_mount, tmp_path):
     (top / "shortcut").symlink_to("team/app")
     (tmp_path / "link").symlink_to(top / "team/app/build")
     for cwd, path in ((None, top / "team/app/build"), (None, f"{top}//team/./app/build/"), (None, team / "app/build"),
-                      (top / "team/app", "./build"), (top / "team/app/build", "."), (top / "build", "../team/app/build"),
+                      (top / "team/app", "./build"), (top / "team/app/build", "."),
+                      (top / "build", "../team/app/build"),
                       (team, "./app/build"), (top, "./shortcut/build"), (top, "team/app/build"),
                       (tmp_path, "./link/"), (tmp_path, "team/app/build")):
         assert run(cluster, "remove", path, "--dry-run", cwd=cwd)["path"] == "team/app/build/", (cwd, path)

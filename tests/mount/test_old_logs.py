@@ -20,7 +20,8 @@ def saver(request, cluster, tmp_path):
         return lambda *options, code: kvctl(cluster, *command, *options, code=code, **how)
 
     if request.param == "snapshot":
-        return (lambda: kvctl(cluster, "snapshot", "create", "s"), restoring("snapshot", "restore", "s", "--missing"), 0)
+        restore = restoring("snapshot", "restore", "s", "--missing")
+        return lambda: kvctl(cluster, "snapshot", "create", "s"), restore, 0
     if request.param == "archive":
         return lambda: kvctl(cluster, "backup", tmp_path / "a.tar"), restoring("restore", tmp_path / "a.tar"), 5
     repository = request.getfixturevalue("repository")
