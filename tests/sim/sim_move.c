@@ -461,6 +461,33 @@ static void after_a_kill_at_any_step_either_name_leads_to_the_old_tree_or_the_ne
     sweep_kills("b/x/");
 }
 
+/* A mount follows a directory by its forward, and recognizes it at the new name by its number. */
+static void after_a_kill_at_any_step_a_reader_never_gets_a_target_without_a_number(void **state)
+{
+    unsigned n_refused = 0, n_arrived = 0;
+    bool stopped = true;
+
+    (void)state;
+    for (unsigned n = 1; stopped; n++) {
+        struct sim_client *cl = plant_tree(1, false);
+        struct stopper s = {.n_left = n};
+        struct outcome o = {0};
+        struct tree t;
+
+        stopped = stop_mover(cl->sim, &s, &o);
+        sim_run(cl->sim, 6000000);
+        if (await_move(cl, "b/x/", AWAIT_READ_ONLY) < 0) { /* these nodes complete no moves */
+            n_refused++;
+        } else if (strcmp(keys_of(cl), MOVED_KEYS) == 0) {
+            list_tree(cl, &t);
+            assert_int_equal(number_of_parent(&t, "b/x/f"), 1);
+            n_arrived++;
+        }
+        sim_free(cl->sim);
+    }
+    assert_true(n_refused > 20 && n_arrived > 0);
+}
+
 static void after_a_kill_at_any_step_an_exchange_has_lost_neither_directory(void **state)
 {
     const struct record empty = {.version = {.counter = 1}, .rdev = 50};
@@ -915,6 +942,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_key_keeps_its_last_16_forwards),
         cmocka_unit_test(a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated),
         cmocka_unit_test(after_a_kill_at_any_step_either_name_leads_to_the_old_tree_or_the_new),
+        cmocka_unit_test(after_a_kill_at_any_step_a_reader_never_gets_a_target_without_a_number),
         cmocka_unit_test(after_a_kill_at_any_step_an_exchange_has_lost_neither_directory),
         cmocka_unit_test(a_mover_that_wakes_up_late_succeeds_and_disturbs_nothing),
         cmocka_unit_test(an_exchange_that_wakes_up_late_succeeds),

@@ -82,16 +82,19 @@ static void pause_or_fail(struct awaiting *a, uint64_t still_us)
     op_wake_at(&job->op, now_us(a) + a->pause_us);
 }
 
-/* For a client that may not write: a node completes the move. */
-static void delegate(struct awaiting *a, bool claimed, uint64_t still_us)
+/*
+ * For a client that may not write: a node completes the move. That includes the target's number,
+ * without which a forward seems to lead to another directory.
+ */
+static void delegate(struct awaiting *a, uint64_t still_us)
 {
     if (!a->asked_node) {
         a->asked_node = true;
         a->phase = PHASE_SURVEY;
         job_await(&a->job, delegate_resolve(&a->job.op, job_resume, a));
-    } else if (claimed) {
+    } else if (a->move.stage != STAGE_WITHDRAWN) {
         pause_or_fail(a, still_us);
-    } else { /* no key will move any more */
+    } else { /* no key will move */
         job_finish(&a->job, 0);
     }
 }
@@ -112,7 +115,7 @@ static void decide(struct awaiting *a)
         a->phase = claimed ? PHASE_SURVEY : PHASE_DONE;
         job_await(job, complete_move(job->op.c, &a->move, on_completed, a));
     } else {
-        delegate(a, claimed, still_us);
+        delegate(a, still_us);
     }
 }
 
