@@ -377,6 +377,24 @@ static void only_a_shift_by_a_multiple_of_32_kib_keeps_the_blocks(void **state)
     assert_int_equal(n_blocks_to_shift(4, 48 * kib), 5);
 }
 
+static void a_copy_does_not_take_the_plain_form_of_a_block_from_the_cache(void **state)
+{
+    struct block_pool pool = {.cache = tree_cache_new()};
+    struct block_ref data = {.series = {1}}, index = {.level = 1, .series = {1}};
+    struct value bytes;
+
+    (void)state;
+    tree_cache_put(pool.cache, data, span_str("the last block of an upload"));
+    tree_cache_put(pool.cache, index, span_str("its index"));
+    assert_int_equal(block_pool_get(&pool, data, &bytes), 0);
+    block_pool_clear(&pool);
+    pool.keeps_compressed = true;
+    assert_int_equal(block_pool_get(&pool, data, &bytes), -EAGAIN);
+    assert_int_equal(block_pool_get(&pool, index, &bytes), 0);
+    block_pool_clear(&pool);
+    tree_cache_free(pool.cache);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -386,6 +404,7 @@ int main(void)
         cmocka_unit_test(a_trial_makes_the_replicas_read_only_a_few_blocks),
         cmocka_unit_test(one_byte_of_the_largest_value_costs_one_path),
         cmocka_unit_test(only_a_shift_by_a_multiple_of_32_kib_keeps_the_blocks),
+        cmocka_unit_test(a_copy_does_not_take_the_plain_form_of_a_block_from_the_cache),
     };
 
     return cmocka_run_group_tests_name("tree_builder", tests, NULL, NULL);

@@ -60,7 +60,8 @@ int block_pool_get(struct block_pool *pool, struct block_ref ref, struct value *
 int block_pool_get_at(struct block_pool *pool, struct block_ref ref, uint64_t offset,
                       struct value *out)
 {
-    int err = find(pool, &pool->held, tree_cache_get, ref, out);
+    bool may_be_compressed = pool->keeps_compressed && ref.level == 0; /* the cache's are plain */
+    int err = find(pool, &pool->held, may_be_compressed ? NULL : tree_cache_get, ref, out);
 
     if (err == -EAGAIN)
         note_missing(pool, ref, offset, 0);
