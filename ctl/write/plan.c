@@ -33,6 +33,8 @@ static void add_saved(struct buf *out, const struct cut_row *saved)
 
     rec.n_recent = 0;
     rec.notes = (struct span){0};
+    if (rec.links.role == LINK_COPY && rec.links.id == 1) /* only a cut has a group of one name */
+        rec.links = (struct links){0};
     record_encode(&bytes, buf_span(&saved->key), &rec);
     buf_bytes16(out, buf_span(&saved->key));
     buf_bytes32(out, buf_span(&bytes));
