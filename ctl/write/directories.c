@@ -46,6 +46,7 @@ struct directories {
     struct id_map states; /* by hash: dir_flags, and above those the ms until which it is checked */
     struct move_check check;
     struct buf announced, touched, lost; /* directories, each as by buf_bytes16() */
+    struct buf last_key;                 /* of directories_enter() */
     int rc;                              /* of on_marker() */
     uint64_t reviewed_ms;
     size_t n_unstamped;
@@ -160,6 +161,8 @@ static int check_announced(struct directories *d)
         return rc;
     while (cursor_left(&c) > 0)
         move_check_path(&d->check, cursor_bytes16(&c));
+    /* A node checks those above a token's prefix, but only for a key within it. */
+    (void)buf_set(&d->check.path, buf_span(&d->last_key));
     rc = cluster_check_moves(d->cluster, &d->check, NULL, d->err);
     until_ms = rc == 0 ? now_ms() + CHECK_MS : 0;
     for (c = cursor_of(buf_span(&d->announced)); cursor_left(&c) > 0;)
@@ -225,8 +228,10 @@ int directories_enter(struct directories *d, struct span key, bool stores)
     struct span dir = dir_to_check(d, key);
     uint64_t present_ms = now_ms();
     bool is_checked = checked_until_ms(d, dir) > present_ms;
-    int rc = 0;
+    int rc = buf_set(&d->last_key, key);
 
+    if (rc < 0)
+        return rc;
     if (!is_checked)
         announce(d, dir);
     if (present_ms - d->reviewed_ms >= CHECK_MS || d->touched.len > TOUCHED_LEN_MAX) {
@@ -360,5 +365,6 @@ void directories_free(struct directories *d)
     buf_fini(&d->announced);
     buf_fini(&d->touched);
     buf_fini(&d->lost);
+    buf_fini(&d->last_key);
     free(d);
 }
