@@ -238,7 +238,7 @@ def test_errors_name_their_remedy(cluster, repository):
     for args, code, text in ((["run", "--keep=daily"], 2, "'daily' is not"),
                              (["run", "--keep="], 2, "'' is not"),
                              (["enable", "--at=24:00"], 2, "is not a time"),
-                             (["restore", "--into=/tmp"], 2, "without a leading '/'"),
+                             (["restore", "--into=/tmp"], 2, "is on no kvfs mount"),
                              (["restore", "--space=1"], 2, "at least 1M"),
                              (["restore", "--give-up"], 1, "no unfinished restore"),
                              (["run", "--sparse", "--dense"], 2, "cannot be combined"),

@@ -1,4 +1,4 @@
-/* restore_items.c - asks the cluster about the next keys, so that none is downloaded in vain. */
+/* restore_items.c - finds out which keys exist, so that none is downloaded in vain. */
 #include "ctl/offsite/restore/restore_items.h"
 
 #include <inttypes.h>
@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "common/base/text.h"
-#include "common/base/window.h"
 #include "common/client/register/expiry.h"
 #include "common/proto/keypath.h"
 #include "ctl/archive/link_table.h"
@@ -16,19 +15,10 @@
 #include "ctl/base/output.h"
 #include "ctl/base/stop.h"
 
-#define N_AHEAD 64U
 #define FILES_PATH "/" SAVED_FILES "/"
 
 /* The ranges of the manifest, in the order in which they are read. */
 enum range { RANGE_ROOT, RANGE_PARENT, RANGE_KEY, RANGE_BELOW, RANGE_NONE };
-
-struct probe {
-    struct item *item;
-    struct read_args args;
-    int rc;
-    struct err why;
-    struct window_slot *slot;
-};
 
 struct restore_items {
     const struct restore_scope *scope;
@@ -39,8 +29,6 @@ struct restore_items {
     struct buf last_key; /* that it has had; empty: none yet */
     uint64_t n_matches;
     struct link_table linked; /* by link: the files that have had a name */
-    struct window window;
-    struct probe probes[N_AHEAD];
 };
 
 void item_set_unreadable(struct item *it, const char *reason)
@@ -269,53 +257,39 @@ static int fill_item(struct restore_items *s, struct item *it)
 
 /* --- the cluster --- */
 
-static void on_probed(void *probe, struct read_result *res)
-{
-    struct probe *p = probe;
-
-    p->rc = res->err;
-    p->why = res->why;
-    if (record_is_live(&res->rec.rec) && !key_is_soft_deleted(p->args.key, res->rec.rec.mode))
-        p->item->verdict = ITEM_EXISTS;
-    window_post(p->slot);
-}
-
-/* Takes the item. The loader's write decides whether a key exists; this read only saves time. */
-static void start_probe(struct restore_items *s, struct item *it)
+/* The loader's write decides whether a key is missing; this only saves its download. */
+static int find_existing(struct restore_items *s, struct item *it)
 {
     const struct tar_member *m = &it->entry.member;
-    struct window_slot *slot = window_enter(&s->window, NULL, 0);
-    struct probe *p = &s->probes[slot->index];
-    struct read_result none = {0};
+    unsigned flags = 0;
+    int rc = 0;
 
-    *p = (struct probe){it, {.key = buf_span(&it->key)}, .slot = slot};
-    if (s->load->overwrite || m->is_above || key_is_soft_deleted(m->key, m->rec.mode) ||
-        it->verdict == ITEM_EXPIRED || key_check(p->args.key) < 0 ||
-        (none.err = cluster_read_async(s->load->cluster, &p->args, on_probed, p)) < 0)
-        on_probed(p, &none);
+    if (!s->load->overwrite && !m->is_above && !key_is_soft_deleted(m->key, m->rec.mode) &&
+        it->verdict != ITEM_EXPIRED && key_check(buf_span(&it->key)) == 0)
+        rc = known_keys_find(tree_writer_keys(s->load->writer), buf_span(&it->key), &flags);
+    if ((flags & (KNOWN_EXISTS | KNOWN_RESTORED)) == KNOWN_EXISTS)
+        it->verdict = ITEM_EXISTS;
+    return rc;
 }
 
-static int read_ahead(struct restore_items *s)
+/* 1, 0 at the end, or -errno. */
+static int read_item(struct restore_items *s, struct item *it)
 {
-    int rc = 1;
+    int rc = next_entry(s, it);
 
-    while (rc == 1 && window_has_room(&s->window, 0)) {
-        struct item *it = calloc(1, sizeof(*it));
-
-        rc = it != NULL ? next_entry(s, it) : -ENOMEM;
-        if (rc == 1 && (rc = fill_item(s, it)) == 0)
-            rc = 1;
-        if (rc == 1)
-            start_probe(s, it);
-        else
-            item_free(it);
-    }
+    if (rc == 1 && (rc = fill_item(s, it)) == 0)
+        return 1;
     if (rc < 0)
         return err_set(s->load->err, -EIO,
                        "cannot read the backup's list of keys: %s; choose another with --backup, "
                        "or get the files with 'restic restore'",
                        strerror(-rc));
-    return stop_check(s->load->err);
+    if (s->n_matches == 0)
+        return err_set(s->load->err, -ENOENT,
+                       "the backup has no keys at '%.*s'; check the path, or "
+                       "choose another backup with --backup",
+                       (int)s->scope->path.len, s->scope->path.data);
+    return 0;
 }
 
 /* A file is downloaded for its first name, and not at all if that exists. */
@@ -335,25 +309,17 @@ static int choose_source(struct restore_items *s, struct item *it)
 
 int restore_items_next(struct restore_items *s, struct item **out)
 {
-    int rc = read_ahead(s);
-    struct probe *p;
+    struct item *it = calloc(1, sizeof(*it));
+    int rc = it != NULL ? stop_check(s->load->err) : -ENOMEM;
 
     *out = NULL;
-    if (rc == 0 && s->window.n == 0 && s->n_matches == 0)
-        return err_set(s->load->err, -ENOENT,
-                       "the backup has no keys at '%.*s'; check the path, or "
-                       "choose another backup with --backup",
-                       (int)s->scope->path.len, s->scope->path.data);
-    if (rc < 0 || s->window.n == 0)
-        return rc;
-    p = &s->probes[window_await(&s->window)];
-    if (p->rc < 0)
-        *s->load->err = p->why;
-    rc = output_blame_key(s->load->err, p->rc < 0 ? p->rc : choose_source(s, p->item), p->args.key);
-    if (rc == 0)
-        *out = p->item;
-    else
-        item_free(p->item);
+    if (rc == 0 && (rc = read_item(s, it)) == 1) {
+        rc = find_existing(s, it);
+        rc = output_blame_key(s->load->err, rc < 0 ? rc : choose_source(s, it), buf_span(&it->key));
+        *out = rc == 0 ? it : NULL;
+    }
+    if (*out == NULL)
+        item_free(it);
     return rc;
 }
 
@@ -373,7 +339,6 @@ int restore_items_new(const struct restore_scope *scope, struct contents *conten
     s->scope = scope;
     s->contents = contents;
     s->load = load;
-    window_init(&s->window, NULL, N_AHEAD, 0);
     /* First, because its rights guard all other keys. */
     return seek_range(s, RANGE_ROOT, span_str(ROOT_KEY));
 }
@@ -382,8 +347,6 @@ void restore_items_free(struct restore_items *s)
 {
     if (s == NULL)
         return;
-    while (s->window.n > 0)
-        item_free(s->probes[window_await(&s->window)].item);
     link_table_fini(&s->linked);
     buf_fini(&s->start);
     buf_fini(&s->last_key);
