@@ -34,6 +34,44 @@ int database_is_other(struct known_keys *keys, struct span database, bool *out)
     return rc;
 }
 
+/* The first three bytes of a write-ahead log and of a journal. Spent ones are empty or zeroed. */
+static int is_in_force(struct known_keys *keys, struct span log, bool *out)
+{
+    const struct read_args args = {.key = log, .want_value = true, .length = 3};
+    struct read_result res = {0};
+    int rc = cluster_read(keys->cluster, &args, NULL, &res);
+
+    *out = rc == 0 && (span_has_prefix(value_span(res.value), span_str("\x37\x7f\x06")) ||
+                       span_has_prefix(value_span(res.value), span_str("\xd9\xd5\x05")));
+    if (rc < 0)
+        *keys->err = res.why;
+    read_result_fini(&res);
+    return rc;
+}
+
+int database_find_log(struct known_keys *keys, struct span database, const char **out)
+{
+    static const char *const suffixes[] = {"-journal", "-wal"};
+    struct buf log = {0};
+    int rc = 0;
+
+    *out = NULL;
+    for (size_t i = 0; rc == 0 && !key_is_marker(database) && i < 2; i++) {
+        unsigned flags = 0;
+        bool is_found = false;
+
+        buf_set(&log, database);
+        buf_add_str(&log, suffixes[i]);
+        rc = log.err < 0 || log.len > KEY_LEN_MAX ? log.err
+                                                  : known_keys_find(keys, buf_span(&log), &flags);
+        if (rc == 0 && (flags & (KNOWN_EXISTS | KNOWN_RESTORED)) == KNOWN_EXISTS)
+            rc = is_in_force(keys, buf_span(&log), &is_found);
+        *out = is_found ? suffixes[i] : *out;
+    }
+    buf_fini(&log);
+    return rc;
+}
+
 static int note(struct mixtures *m, struct known_keys *keys, struct span key, unsigned flag)
 {
     const unsigned both = KNOWN_KEEPS_CHANGED | KNOWN_GETS_FILES;

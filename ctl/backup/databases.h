@@ -19,6 +19,12 @@ struct span database_of_log(struct span key);
 /* Sets *out to whether the database exists, stays, and is not known to be as saved. Blocks. */
 int database_is_other(struct known_keys *keys, struct span database, bool *out);
 
+/*
+ * Sets *out to the suffix of a log beside this file that SQLite would apply, and that this run has
+ * not stored; NULL: there is none. Blocks.
+ */
+int database_find_log(struct known_keys *keys, struct span database, const char **out);
+
 /* These note a file that stays although it differs from the saved one, and one that is restored. */
 int mixtures_note_changed(struct mixtures *m, struct known_keys *keys, struct span key);
 int mixtures_note_added(struct mixtures *m, struct known_keys *keys, struct span key);

@@ -133,14 +133,35 @@ static int place_log(struct known_keys *keys, const struct load *load, const str
     if (database.len == 0 || (load->is_path && span_eq(m->key, load->target)) ||
         (m->is_imported && load->overwrite && selection_has(load->selection, database)))
         return 0;
-    rc = database_is_other(keys, database, &p->is_old_log);
-    if (rc < 0 || !p->is_old_log)
+    rc = database_is_other(keys, database, &p->splits_database);
+    if (rc < 0 || !p->splits_database)
         return rc;
     p->verdict = PLACE_REFUSED;
     return err_set(&p->why, 0,
                    "it would be applied to '%.*s', which is not the saved one; restore both, or "
                    "name it with --path",
                    shown_len(database), database.data);
+}
+
+/* A log follows its database in a backup, so whether that has one is not known yet. */
+static int place_database(struct known_keys *keys, const struct load *load,
+                          const struct tar_member *m, struct place *p)
+{
+    bool reaches_logs = !load->is_path || !span_eq(m->key, load->target);
+    int rc = S_ISLNK(m->rec.mode) ? 0 : database_find_log(keys, m->key, &p->newer_log);
+
+    if (rc < 0 || p->newer_log == NULL)
+        return rc;
+    if (reaches_logs && load->overwrite) {
+        p->newer_log = load->deletes ? NULL : p->newer_log;
+        return 0;
+    }
+    p->verdict = PLACE_REFUSED;
+    p->splits_database = true;
+    return err_set(&p->why, 0,
+                   "'%.*s%s' would stay, and be applied to it; move that log away, or restore "
+                   "their directory with --delete",
+                   shown_len(m->key), m->key.data, p->newer_log);
 }
 
 int placement_find(struct known_keys *keys, const struct load *load, const struct tar_member *m,
@@ -167,7 +188,9 @@ int placement_find(struct known_keys *keys, const struct load *load, const struc
     else if (!key_is_marker(m->key) && !m->is_shadowed && m->key.len < KEY_LEN_MAX &&
              !member_is_root(m->key, &m->rec))
         rc = place_beside_dir(keys, load, m, own, out);
-    return rc == 0 && out->verdict == PLACE_FREE ? place_log(keys, load, m, out) : rc;
+    if (rc == 0 && out->verdict == PLACE_FREE)
+        rc = place_log(keys, load, m, out);
+    return rc == 0 && out->verdict == PLACE_FREE ? place_database(keys, load, m, out) : rc;
 }
 
 int placement_note(struct known_keys *keys, const struct tar_member *m)

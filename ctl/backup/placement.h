@@ -19,7 +19,9 @@ enum place_verdict {
 
 struct place {
     enum place_verdict verdict;
-    bool is_old_log;     /* that is the reason for PLACE_REFUSED (databases.h) */
+    bool splits_database; /* that is the reason for PLACE_REFUSED (databases.h) */
+    const char
+        *newer_log;      /* the suffix of a log beside the member, which the backup must replace */
     bool may_replace;    /* the member's own key */
     struct span new_dir; /* the outermost directory that the member creates; borrows its key */
     struct buf obstacle; /* a key to be deleted first; the caller frees it */

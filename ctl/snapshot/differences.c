@@ -319,14 +319,23 @@ static int add_saved_dir(struct comparison *c, struct span dir, struct cut_page 
     return rc;
 }
 
-static int find_root(struct comparison *c, struct err *err)
+/* Skips one that is above the token's prefix. */
+static int add_readable_dir(struct comparison *c, struct span dir, struct cut_page *out,
+                            struct err *err)
 {
     struct err why = {0};
-    int rc = add_saved_dir(c, span_str(ROOT_KEY), &c->root, &why);
+    int rc = add_saved_dir(c, dir, out, &why);
+
+    return rc < 0 && rc != -EACCES ? err_set(err, rc, "%s", why.msg) : 0;
+}
+
+static int find_root(struct comparison *c, struct err *err)
+{
+    int rc = add_readable_dir(c, span_str(ROOT_KEY), &c->root, err);
 
     if (c->root.n > 0 && !member_is_root(span_str(ROOT_KEY), &c->root.rows[0].rec.rec))
         cut_page_fini(&c->root);
-    return rc < 0 && rc != -EACCES ? err_set(err, rc, "%s", why.msg) : 0;
+    return rc;
 }
 
 int differences_find_above(struct comparison *c, struct err *err)
@@ -341,6 +350,8 @@ int differences_find_above(struct comparison *c, struct err *err)
             rc = marker_is_missing(c->cluster, buf_span(&c->name), &missing, err);
         if (missing)
             rc = add_saved_dir(c, dir, &c->above, err);
+        else if (rc == 0 && key_is_marker(dir) && c->into.len > 0)
+            rc = add_readable_dir(c, dir, &c->existing, err);
     }
     return rc;
 }
@@ -360,6 +371,7 @@ void comparison_fini(struct comparison *c)
     link_table_fini(&c->saved_files);
     link_table_fini(&c->live_files);
     cut_page_fini(&c->above);
+    cut_page_fini(&c->existing);
     buf_fini(&c->target);
     buf_fini(&c->name);
 }

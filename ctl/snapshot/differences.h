@@ -31,17 +31,18 @@ struct comparison {
      * equal. These have that name by the group of each side's file. They start as {0}.
      */
     struct link_table saved_files, live_files;
-    struct cut_page above; /* the snapshot's markers of the missing directories */
-    struct cut_page root;  /* the snapshot's root, if that had rights of its own */
-    uint64_t n_saved;      /* selected names that the saved side has */
-    struct buf name;       /* of the pair being visited */
+    struct cut_page above;    /* the snapshot's markers of the missing directories */
+    struct cut_page existing; /* with `into`: those of the others */
+    struct cut_page root;     /* the snapshot's root, if that had rights of its own */
+    uint64_t n_saved;         /* selected names that the saved side has */
+    struct buf name;          /* of the pair being visited */
 };
 
 /* Sets c->target. Call it first. 0, -ENAMETOOLONG or -ENOMEM. */
 int differences_aim(struct comparison *c, struct err *err);
 /* Call it once. 0, the error of a visit, or -errno with a text in err. */
 int differences_visit(struct comparison *c, struct err *err);
-/* Fills in c->above, and with `into` c->root. Call it once, before the visit. */
+/* Fills in c->above, and with `into` the next two. Call it once, before the visit. */
 int differences_find_above(struct comparison *c, struct err *err);
 /* Sets *out to whether the saved files include a directory with the name of this saved file. */
 int differences_is_shadowed(const struct comparison *c, const struct cut_row *saved, bool *out,

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 #include "ctl/activity/deleted_by.h"
 #include "ctl/backup/into.h"
@@ -43,6 +44,8 @@ static int count(void *ctx, const struct name_pair *found)
         return 0;
     if (r->compare.keeps_live)
         rc = vacancy_check(&r->vacancy, &p);
+    else
+        rc = vacancy_check_rollback(&r->vacancy, &p);
     if (rc == 0 && is_wanted)
         rc = summary_add(&r->summary, &p);
     r->progress.n_keys++;
@@ -126,10 +129,31 @@ static int apply(void *ctx, const struct step *planned)
     struct step s = *planned;
     int rc = r->compare.keeps_live ? vacancy_check(&r->vacancy, &s.pair) : 0;
 
+    if (rc == 0 && r->compare.into.len > 0 && s.pair.difference == DIFF_KEPT &&
+        s.pair.saved != NULL && key_is_marker(s.pair.name))
+        rc = tree_writer_make_root(r->writer, &s.pair.saved->rec.rec, s.pair.name);
     recount(r, planned->pair.difference, s.pair.difference, 1);
     r->progress.done = r->progress.n_keys += difference_is_change(s.pair.difference);
     progress_update(&r->progress);
     return rc < 0 ? rc : rollback_apply(&r->rollback, &s);
+}
+
+static int make_into(struct restoration *r)
+{
+    const struct comparison *c = &r->compare;
+    int rc =
+        tree_writer_make_root(r->writer, c->root.n > 0 ? &c->root.rows[0].rec.rec : NULL, c->into);
+    struct buf dir = {0};
+
+    for (size_t i = 0; rc == 0 && i < c->existing.n; i++) {
+        buf_set(&dir, c->into);
+        buf_add_span(&dir, key_placed_as(buf_span(&c->existing.rows[i].key)));
+        rc = dir.err < 0
+                 ? dir.err
+                 : tree_writer_make_root(r->writer, &c->existing.rows[i].rec.rec, buf_span(&dir));
+    }
+    buf_fini(&dir);
+    return rc;
 }
 
 static int carry_out(struct restoration *r)
@@ -143,8 +167,7 @@ static int carry_out(struct restoration *r)
     progress_start(&r->progress);
     r->progress.total = summary_changes(&r->summary);
     if (rc == 0 && c->into.len > 0)
-        rc = tree_writer_make_root(r->writer, c->root.n > 0 ? &c->root.rows[0].rec.rec : NULL,
-                                   c->into);
+        rc = make_into(r);
     if (rc == 0)
         rc = tree_writer_replay(r->writer, apply, r);
     rc = tree_writer_finish(r->writer, rc);
@@ -193,9 +216,10 @@ static int exit_code(const struct ctl *ctl, const struct restoration *r)
                        counts[DIFF_BLOCKED]);
     if (counts[DIFF_OLD_LOG] > 0)
         return err_set(r->err, EXIT_FAILED,
-                       "logs refused because their database has changed since: %" PRIu64
-                       "; it does not need them. To get its old state, restore --into another "
-                       "directory",
+                       "databases and logs refused because the other of the two stays, and may be "
+                       "newer: %" PRIu64
+                       "; to get the old state, roll back their directory, or restore --into "
+                       "another",
                        counts[DIFF_OLD_LOG]);
     if (counts[DIFF_DENIED] > 0)
         return err_set(r->err, EXIT_ATTENTION,
@@ -253,6 +277,20 @@ static int read_options(struct ctl *ctl, struct restoration *r)
     return rc;
 }
 
+/* A token for a directory may not look at the file of that name, so only the former is meant. */
+static int fit_to_token(struct ctl *ctl, struct key_selection *s, struct err *err)
+{
+    struct read_result res = {0};
+    bool is_denied =
+        s->is_path && !key_is_marker(s->prefix) &&
+        cluster_read(ctl->cluster, &(struct read_args){.key = s->prefix}, NULL, &res) == -EACCES;
+
+    read_result_fini(&res);
+    return is_denied
+               ? path_resolve_option(ctl, "path", PATH_DIRECTORY, PATH_CHANGES, &s->prefix, err)
+               : 0;
+}
+
 static int run(struct ctl *ctl, struct err *err)
 {
     struct restoration r = {ctl->operands[0], {.visit = count, .ctx = &r}, .err = err};
@@ -261,6 +299,8 @@ static int run(struct ctl *ctl, struct err *err)
 
     if (rc == 0)
         rc = ctl_connect(ctl, err);
+    if (rc == 0)
+        rc = fit_to_token(ctl, &r.compare.selection, err);
     if (rc == 0)
         rc = saved_range_find(&saved, ctl->cluster, r.name, r.compare.selection.prefix, err);
     if (rc == 0)

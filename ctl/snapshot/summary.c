@@ -17,7 +17,7 @@ static const struct {
     [DIFF_DENIED] = {"skip", "skipped"},
     [DIFF_KEPT] = {"keep the present version of", "kept"},
     [DIFF_BLOCKED] = {"find no place for", "refused"},
-    [DIFF_OLD_LOG] = {"refuse, as the log of a database that has changed,", "refused_logs"},
+    [DIFF_OLD_LOG] = {"refuse, since a database and its log would not match,", "refused_logs"},
 };
 
 int summary_add(struct summary *s, const struct name_pair *p)

@@ -61,12 +61,25 @@ int vacancy_check(struct vacancy *v, struct name_pair *p)
         rc = placement_take(&v->keys, &m, &place);
         if (rc == 0)
             rc = mixtures_note_added(&v->load.mixtures, &v->keys, m.key);
-    } else if (place.is_old_log) {
+    } else if (place.splits_database) {
         p->difference = DIFF_OLD_LOG;
     } else {
         p->difference = known_keys_peek(&v->keys, m.key) & KNOWN_EXISTS ? DIFF_KEPT : DIFF_BLOCKED;
     }
     buf_fini(&place.obstacle);
+    return rc;
+}
+
+int vacancy_check_rollback(struct vacancy *v, struct name_pair *p)
+{
+    const char *log = NULL;
+    int rc = 0;
+
+    if (v->load.is_path && span_eq(p->name, v->load.target) &&
+        (p->difference == DIFF_MISSING || p->difference == DIFF_CHANGED))
+        rc = database_find_log(&v->keys, p->name, &log);
+    if (log != NULL)
+        p->difference = DIFF_OLD_LOG;
     return rc;
 }
 

@@ -23,6 +23,8 @@ void vacancy_init(struct vacancy *v, const struct comparison *compare, struct er
  * where that matters, while the cut is open. Blocks. 0, or -errno with a text in err.
  */
 int vacancy_check(struct vacancy *v, struct name_pair *p);
+/* For a rollback instead, which keeps only the log of a file that --path names. */
+int vacancy_check_rollback(struct vacancy *v, struct name_pair *p);
 void vacancy_fini(struct vacancy *v); /* accepts {0}, and leaves that */
 
 #endif

@@ -169,6 +169,7 @@ static int copy(struct ctl *ctl, struct copy *c)
 {
     bool dry_run = ctl_option(ctl, "dry-run") != NULL;
     struct err holder = {0};
+    bool is_held;
     int rc;
 
     c->top.cluster = ctl->cluster;
@@ -178,8 +179,7 @@ static int copy(struct ctl *ctl, struct copy *c)
     rc = make_plan(c);
     if (rc < 0)
         return rc;
-    if (holders_check(ctl->cluster, c->top.source, &holder) == -EBUSY)
-        output_warn("the copy lacks what a mount has not stored yet: %s", holder.msg);
+    is_held = holders_check(ctl->cluster, c->top.source, &holder) == -EBUSY;
     if (c->top.number != 0 && !ctl->json)
         print_repeat(c);
     /* kvctl cannot tell what it has copied before from what others have stored there since. */
@@ -187,7 +187,12 @@ static int copy(struct ctl *ctl, struct copy *c)
         rc = outcome_confirm(ctl, c->err);
     if (rc == 0 && !dry_run)
         rc = carry_out(c);
-    return rc == 0 ? report(ctl, c, !dry_run) : rc;
+    if (rc == 0)
+        rc = report(ctl, c, !dry_run);
+    if (rc == 0 && is_held)
+        return err_set(c->err, EXIT_ATTENTION, "the copy lacks what a mount has not stored yet: %s",
+                       holder.msg);
+    return rc;
 }
 
 static int read_operands(struct ctl *ctl, struct unfinished *top, struct err *err)

@@ -72,7 +72,7 @@ int parents_make_for_root(struct cluster *cluster, const struct record *root, st
                          NULL, err);
     if (rc == 0 && ceilings.len > 0)
         rc = err_set(err, -EPERM,
-                     "the directory %s admits users whom the saved root kept out; restore --into a "
+                     "the directory %s admits users whom the saved one kept out; restore --into a "
                      "new directory",
                      log_quote(dir.data, dir.len));
     buf_fini(&ceilings);

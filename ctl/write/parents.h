@@ -12,8 +12,8 @@
 int parents_make_for_copy(struct cluster *cluster, struct span from, bool is_implicit,
                           struct span to, struct err *err);
 /*
- * Also makes `dir` itself, which gets the keys of a saved cluster with this root; NULL: the root
- * had no rights of its own. -EPERM: `dir` exists, and is open to somebody whom that root kept out.
+ * Also makes `dir` itself, which gets the keys of a saved cluster or directory with this root;
+ * NULL: that had no rights of its own. -EPERM: `dir` exists, and admits somebody whom it kept out.
  */
 int parents_make_for_root(struct cluster *cluster, const struct record *root, struct span dir,
                           struct err *err);

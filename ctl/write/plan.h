@@ -19,7 +19,7 @@ enum difference {
     DIFF_DENIED,  /* on either side, the name's file is beyond the token's prefix */
     DIFF_KEPT,    /* in place of DIFF_CHANGED, if what is live must stay */
     DIFF_BLOCKED, /* something is in its way, or its record is damaged */
-    DIFF_OLD_LOG, /* a missing log of a database that stays, and differs */
+    DIFF_OLD_LOG, /* a database or its log, while the other stays (databases.h) */
     N_DIFFERENCES,
 };
 

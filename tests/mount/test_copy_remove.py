@@ -259,7 +259,7 @@ def test_a_held_tree_is_not_changed(cluster, make_mount, option, kind):
     for args in (["remove", "top", "--yes"], ["remove", "top/held", "--yes"], ["remove", "top/held/in", "--yes"],
                  ["copy", "top/free", "top/held/new"]):
         assert f"{kind} mount" in refusal(cluster, *args), args
-    assert "not stored yet" in refusal(cluster, "copy", "top/held", "top/beside", code=0)
+    assert "not stored yet" in refusal(cluster, "copy", "top/held", "top/beside", code=5)
     kvctl(cluster, "remove", "top/free", "--yes")
     assert stored(cluster, "top/") == {"held/in/a": b"a", "beside/in/a": b"a"}
     holder.stop()

@@ -1,4 +1,4 @@
-"""A partial restore does not pair a log with a newer database."""
+"""A partial restore adds what is really missing, and pairs no database with a log of another time."""
 import contextlib
 import json
 import os
@@ -6,11 +6,13 @@ import sqlite3
 
 import pytest
 
+from features.moves import mover
 from features.offsite_fixtures import empty_repository, one_node, own_repository  # noqa: F401
 from kvctl import kvctl
 from kvtest import soon
 
 pytestmark = pytest.mark.root
+WAL_MAGIC = bytes.fromhex("377f0682")
 
 
 @pytest.fixture(params=["snapshot", "archive", "offsite"])
@@ -51,6 +53,49 @@ def test_a_database_keeps_its_later_rows(cluster, mount, saver):
         assert db.execute("select count(*) from t").fetchone() == (60,)
     restore("--path=app/db-wal", code=0)
     assert has(cluster, "app/db-wal")
+
+
+def test_an_old_database_is_not_put_beside_a_newer_log(cluster, mount, saver):
+    save, restore, _ = saver
+    (app := mount.path / "app").mkdir()
+    (app / "db").write_text("old")
+    save()
+    (app / "db").unlink()
+    (app / "db-wal").write_bytes(WAL_MAGIC + bytes(28))
+    restore("--path=app", code=1)
+    assert not has(cluster, "app/db")
+    (app / "db-wal").write_bytes(b"")  # as after a checkpoint
+    restore("--path=app/db", code=0)
+    assert has(cluster, "app/db")
+
+
+def test_replacing_a_database_takes_its_log_into_account(cluster, mount, tmp_path):
+    (app := mount.path / "app").mkdir()
+    (app / "db").write_text("old")
+    kvctl(cluster, "snapshot", "create", "s")
+    kvctl(cluster, "backup", archive := tmp_path / "a.tar")
+    (app / "db").write_text("newer")
+    (app / "db-wal").write_bytes(WAL_MAGIC + bytes(28))
+    for restore in ["snapshot", "restore", "s"], ["restore", archive, "--delete"]:
+        kvctl(cluster, *restore, "--path=app/db", code=1)
+        assert cluster.http("GET", "/kv/app/db").body == b"newer"
+    assert b"app/db-wal" in kvctl(cluster, "restore", archive, "--overwrite", code=1).stderr
+    kvctl(cluster, "backup", with_log := tmp_path / "b.tar")
+    kvctl(cluster, "restore", with_log, "--overwrite")
+    kvctl(cluster, "restore", archive, "--delete")
+    assert not has(cluster, "app/db-wal")
+
+
+def test_a_file_that_a_rename_is_about_to_take_is_missing(cluster, mount, saver):
+    save, restore, _ = saver
+    (mount.path / "d").mkdir()
+    for name in "abc":
+        (mount.path / "d" / name).write_text(name)
+    save()
+    with mover(cluster) as abandon:
+        abandon("d", "moved", before="b")
+    restore("--path=d", code=0)
+    assert all(has(cluster, f"{top}/{name}") for top in ("d", "moved") for name in "abc")
 
 
 def test_a_log_returns_with_its_own_database(cluster, mount, saver):

@@ -134,6 +134,20 @@ def test_a_token_sees_the_mount_above_its_prefix_and_needs_no_access_there(make_
                                          input=tar_of(("team/app/new", b""))).stderr.decode()
 
 
+def test_a_token_with_a_nested_prefix_restores_its_own_directory(make_cluster, archive):
+    cluster = make_cluster(TokenCluster)
+    cluster.start()
+    cluster.create("app", "--prefix=team/app/")
+    token = f"--token-file={cluster.file('app')}"
+    plant(cluster.mount("writer").path / "team/app")
+    save(cluster, archive)
+    for restore in ["restore", archive], ["snapshot", "restore", "s"], ["snapshot", "restore", "s", "--missing"]:
+        kvctl(cluster, token, "remove", "team/app", "--yes")
+        assert run(cluster, token, *restore, "--path=team/app")["path"].rstrip("/") == "team/app"
+        assert run(cluster, token, "remove", "team/app", "--dry-run")["keys"] == 5
+    kvctl(cluster, token, "restore", archive, "--prefix=team/app/", "--overwrite")
+
+
 # --- rights ---
 
 def can_read(path):
@@ -172,6 +186,28 @@ def test_the_saved_root_guards_the_directory_that_it_is_restored_into(cluster, s
     assert (shared / "new/old/notes").read_text() == "text"
     assert "admits users" in refusal(cluster, *restore, "--into=open")
     assert os.listdir(shared / "open") == [] and stat.S_IMODE(shared.stat().st_mode) == 0o755
+
+
+@pytest.mark.parametrize("kind", ["snapshot", "archive"])
+@pytest.mark.parametrize("path", ["private", "private/sub"])
+def test_an_open_directory_cannot_stand_in_for_a_private_one(cluster, shared, archive, kind, path):
+    restore = ["snapshot", "restore", "s"] if kind == "snapshot" else ["restore", archive]
+    plant(shared / "private")
+    save(cluster, archive)
+    (shared / "back/private").mkdir(parents=True)
+    assert "admits users" in refusal(cluster, *restore, f"--path={path}", "--into=back")
+    assert files(cluster, "back/") == {}
+    (shared / "back/private").chmod(0o700)
+    kvctl(cluster, *restore, "--path=private/sub", "--into=back")
+    assert len(files(cluster, "back/")) == 2
+
+
+def test_a_file_that_has_lost_its_other_name_is_copied(cluster, mount):
+    plant(top := mount.path / "top")
+    os.link(top / "a", top / "second")
+    (top / "second").unlink()
+    kvctl(cluster, "copy", "top", "copy")
+    assert files(cluster, "copy/") == FILES
 
 
 def test_new_parents_inherit(cluster, shared, archive):
