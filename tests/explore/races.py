@@ -40,6 +40,9 @@ class Racer(Run):
     def check(self):
         pass
 
+    def note_emptied(self, key):
+        pass
+
     def expect(self, what, keys, results):
         pass
 

@@ -266,6 +266,9 @@ class Run(contextlib.ExitStack):
         for handle in self.handles:
             handle.may_lag |= handle.number == self.number_at(key)
 
+    def note_emptied(self, key):
+        self.oracle.note_emptied(key)
+
     def will_upload(self, key):
         """To readers and to stat, that is a rename, unless the file has hard links."""
         self.will_overwrite(key)

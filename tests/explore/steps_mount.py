@@ -68,7 +68,7 @@ def read(x, who, key):
 def overwrite(x, who, key, data):
     x.will_overwrite(key)
     x.call(who, writer(data, os.O_TRUNC), key)
-    x.oracle.note_emptied(key)
+    x.note_emptied(key)
 
 
 @step(0.5, destroys=True, handle=DESCRIPTOR, data=DATA)
@@ -79,7 +79,7 @@ def overwrite_and_sync_mount(x, handle, data):
     x.store_all()
     x.will_overwrite(x.oracle.names(handle.number)[0])
     x.call_on(handle, "root", lambda fd: os.ftruncate(fd, 0))
-    x.oracle.note_emptied(x.oracle.names(handle.number)[0])
+    x.note_emptied(x.oracle.names(handle.number)[0])
     x.write_through(handle, "root", data, 0)
     subprocess.run([KVFS, "--sync", x.rig.mounts[handle.mount].path], capture_output=True)  # may report older losses
 
@@ -116,7 +116,7 @@ def truncate(x, who, key, size):
     x.will_overwrite(key)
     x.call(who, lambda path: os.truncate(path, size), key)
     if size == 0:
-        x.oracle.note_emptied(key)
+        x.note_emptied(key)
 
 
 @step(2, races=True, who=WHO, key=FILE, data=DATA)
@@ -124,7 +124,7 @@ def replace(x, who, key, data):
     """As editors save."""
     draft = f"{key}.{who.mount}"
     x.call(who, writer(data, os.O_TRUNC), draft)
-    x.oracle.note_emptied(draft)
+    x.note_emptied(draft)
     x.check()
     x.call(who, os.rename, draft, key)
 

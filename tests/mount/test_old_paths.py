@@ -11,6 +11,7 @@ import pytest
 import platforms
 from failures.outages import outage
 from failures.tripwire import Tripwire
+from features.wire import message
 from host.users import failure
 from kvtest import Mount, Threads, soon, wait_feed, wait_until
 
@@ -173,7 +174,10 @@ class TestUnfinishedRename:
         assert (cut_off.path / "right/new/log").read_bytes() == b"moved"
 
     def test_the_new_path_does_not_lead_to_the_old_files_once_it_is_withdrawn(self, cluster, wire, cut_off):
-        assert cluster.http("PUT", f"/kv/right/new/{DEEP_KEY}", b"theirs").status == 201
+        # A PUT would wait for the move. This is the write of one that had checked before the move began.
+        ring = int(cluster.http("GET", "/status").json()["ring"]["fingerprint"], 16)
+        late = message(ring, "ACCEPT", f"right/new/{DEEP_KEY}".encode(), value=b"theirs")
+        assert all(cluster.http("POST", "/replica", late, node=i).status == 200 for i in cluster.nodes())
         self.reconnect(cluster, wire, cut_off)
         soon((cut_off.path / "right/new" / DEEP_KEY).read_bytes, b"theirs")
         assert cluster.http("GET", f"/kv/left/old/{DEEP_KEY}").status == 200

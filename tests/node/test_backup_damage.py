@@ -127,7 +127,7 @@ def test_tar_sees_nothing_of_the_checksums(target):
 
 def test_a_restore_that_matches_nothing_says_so(target):
     archive = tar_of(("export/file", b"text"))
-    said = kvctl(target, "restore", "--prefix=team/", "-", input=archive).stderr
+    said = kvctl(target, "restore", "--prefix=team/", "-", input=archive, code=1).stderr
     assert b"begins with 'team/'" in said and b"'export/file'" in said
     assert b"has no keys" in kvctl(target, "restore", "-", input=tar_of()).stderr
     assert kvctl(target, "restore", "--prefix=export/", "-", input=archive).stderr == b""
