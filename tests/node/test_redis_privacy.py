@@ -64,6 +64,31 @@ def test_a_user_of_its_own_is_not_enough(cluster):
     cluster.check_works()
 
 
+@pytest.mark.parametrize("name", ["other", "on"])
+def test_any_user_without_a_password_is_refused(cluster, name):
+    redis = cluster.redis[1]
+    redis.ask("ACL", "SETUSER", "kvfs", "on", f">{redis.password}", "~kvfs:*", "+@all", "-@dangerous", "+info",
+              "+config|get", "+acl|list")
+    redis.ask("ACL", "SETUSER", name, "on", "nopass", "~*", "+@all")
+    cluster.address = f"redis://kvfs@127.0.0.1:{redis.port}/0"
+    assert f'admits anybody as the user "{name}"' in cluster.refusal()
+    redis.ask("ACL", "SETUSER", name, "off")
+    cluster.check_works()
+
+
+def test_a_user_that_is_opened_later_is_noticed(cluster):
+    cluster.start()
+    cluster.redis[1].ask("ACL", "SETUSER", "other", "on", "nopass", "~*", "+@all")
+    soon(lambda: "admits anybody as the user" in cluster.http("GET", "/health").body.decode() + cluster.log(1), True)
+
+
+def test_a_node_that_may_not_list_the_users_works(cluster):
+    redis = cluster.redis[1]
+    redis.ask("ACL", "SETUSER", "kvfs", "on", f">{redis.password}", "~kvfs:*", "+@all", "-acl")
+    cluster.address = f"redis://kvfs@127.0.0.1:{redis.port}/0"
+    cluster.check_works()
+
+
 def test_a_socket_needs_no_password_if_it_is_the_only_way_in(cluster):
     without_password(cluster)
     cluster.use_socket()

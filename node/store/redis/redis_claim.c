@@ -468,6 +468,8 @@ int redis_claim_begin(void *arg, struct redis_link *l, uint64_t number, uint64_t
         ret = redis_info_check(&s, c->mode, &c->unverified_told, err);
     if (ret == 0 && c->is_secured)
         ret = redis_privacy_check(c->url, &s, err);
+    if (ret == 0 && c->is_secured)
+        ret = redis_privacy_check_users(l, c->url, &s, err);
     if (ret < 0)
         return ret;
     if (!logs && c->mode != STORE_FSYNC_NEVER)
@@ -554,6 +556,8 @@ int redis_claim_look(struct redis_claim *c, struct redis_link *l, struct err *er
     /* It may have no connection to spare for this check, which then waits for the next look. */
     if (ret == 0 && c->is_secured && redis_privacy_check(c->url, &s, err) == -EACCES)
         ret = -EACCES;
+    if (ret == 0 && c->is_secured)
+        ret = redis_privacy_check_users(l, c->url, &s, err);
     return ret < 0 ? ret : redis_info_check(&s, c->mode, &told, err);
 }
 

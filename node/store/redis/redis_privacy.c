@@ -7,6 +7,8 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/base/text.h"
+
 #define SECURED "this cluster requires tokens, but "
 
 static bool has_mode(const char *path, mode_t bit)
@@ -69,4 +71,45 @@ int redis_privacy_check(const struct redis_url *url, const struct redis_info *in
     if (ret >= 0)
         ret = check_file(info, info->log_name, err);
     return ret < 0 ? ret : check_file(info, info->dump_name, err);
+}
+
+/* Takes a line of ACL LIST: "user NAME RULE...". Returns the name if anybody can log in with it. */
+static struct span open_user(struct span line)
+{
+    bool is_on = false, is_open = false;
+    struct span name;
+
+    (void)text_until(&line, ' ');
+    name = text_until(&line, ' ');
+    while (line.len > 0) {
+        struct span rule = text_until(&line, ' ');
+
+        is_on |= text_is(rule, "on");
+        is_open |= text_is(rule, "nopass");
+    }
+    return is_on && is_open ? name : (struct span){0};
+}
+
+int redis_privacy_check_users(struct redis_link *l, const struct redis_url *url,
+                              const struct redis_info *info, struct err *err)
+{
+    struct redis_reply *users = NULL;
+    struct err unused;
+    int ret;
+
+    if (check_listeners(url, info, &unused) == 0)
+        return 0;
+    ret = redis_link_add_text(l, "ACL", "LIST", NULL);
+    ret = ret < 0 ? err_set(err, ret, "no memory") : redis_link_next(l, &users, err);
+    for (size_t i = 0; ret == 0 && i < redis_reply_len(users); i++) {
+        struct span name = open_user(redis_reply_bytes(redis_reply_at(users, i)));
+
+        if (name.data != NULL)
+            ret = err_set(err, -EACCES,
+                          SECURED "this Redis admits anybody as the user \"%.*s\": give it a "
+                                  "password, or turn it off",
+                          (int)name.len, (const char *)name.data);
+    }
+    redis_reply_free(users);
+    return ret;
 }

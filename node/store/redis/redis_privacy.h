@@ -11,5 +11,11 @@
  */
 int redis_privacy_check(const struct redis_url *url, const struct redis_info *info,
                         struct err *err);
+/*
+ * Checks that each enabled user has a password, unless Redis has only such a socket. Passes if the
+ * link's user may not list the users. Blocks. -EACCES as above; otherwise as redis_link_next().
+ */
+int redis_privacy_check_users(struct redis_link *l, const struct redis_url *url,
+                              const struct redis_info *info, struct err *err);
 
 #endif
