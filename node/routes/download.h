@@ -39,12 +39,13 @@ struct download {
     enum public_use public_use;
 
     struct visit visit;
+    struct move_call moves;
+    bool has_checked_miss; /* of args.key */
     struct vetting {
         struct read_result file; /* held during the walk */
         struct others_walk walk;
         struct read_args args;
         uint64_t hints, checked_hints; /* see marker_move_hint() */
-        struct move_call moves;
         struct ballot passed; /* the version of the file that the last walk has let through */
     } vetting;                /* with PUBLIC_ONLY */
     bool has_first_chunk;     /* from budget_begin_read() */

@@ -257,7 +257,7 @@ static void read_chosen(struct task *t)
     }
     g->download.args.key = buf_span(&g->key);
     g->download.public_use = t->grant.public_use;
-    key_moves_collect(t->service, t->x, buf_span(&g->key), &g->moves.check);
+    key_moves_collect(t->service, REQUEST_DOWNLOAD, buf_span(&g->key), &g->moves.check);
     cluster_check_moves_async(t->service->cluster, &g->moves, on_moves_checked, g);
 }
 

@@ -2,11 +2,13 @@
 #include "node/s3/body.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 #include "common/base/minmax.h"
 #include "node/routes/key_moves.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/core/operation.h"
+#include "node/s3/ops/operations.h"
 #include "node/s3/protocol/xml_read.h"
 
 #define UNWANTED_LEN_MAX (64u << 10)
@@ -26,10 +28,17 @@ static bool check_length(struct s3_request *rq, uint64_t length)
     return false;
 }
 
+static enum key_request request_of(const struct s3_operation *op)
+{
+    if (op == &op_get_object || op == &op_head_object)
+        return REQUEST_DOWNLOAD;
+    return strcmp(op->method, "DELETE") == 0 ? REQUEST_DELETION : REQUEST_OTHER;
+}
+
 static void run(struct s3_request *rq)
 {
     if (rq->name.target == TARGET_OBJECT)
-        key_moves_collect(rq->service, rq->x, rq->name.key, &rq->moves.check);
+        key_moves_collect(rq->service, request_of(rq->op), rq->name.key, &rq->moves.check);
     s3_await_moves(rq, rq->op->run);
 }
 

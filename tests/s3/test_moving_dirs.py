@@ -1,6 +1,7 @@
 """While a directory's keys move, each has the rights that it had, and belongs to the new name."""
 import concurrent.futures
 import contextlib
+import functools
 import os
 import stat
 import struct
@@ -107,6 +108,54 @@ def test_single_keys_are_read_and_written_by_the_new_name(cluster, amid_move):
     assert values == [SECRET.encode()] * 2 and by_http in (200, 201)
     assert cluster.http("GET", f"/kv/{NEW}/{SECRET}").body == SECRET.encode()
     assert cluster.http("GET", f"/kv/{OLD}/{SECRET}").body in (b"later", b"laterlater")
+
+
+def check_keys_meet_the_move(cluster, amid_move, doors):
+    """Each door is a function like Cluster.http."""
+    def through(http):
+        return [lambda: http("PUT", f"/kv/{NEW}/{SECRET}", b"other", headers={"If-None-Match": "*"}).status,
+                lambda: http("POST", f"/kv/{NEW}/{SECRET}?append", b"+").status,
+                lambda: http("POST", f"/kv/{OLD}/{SECRET}?append", b"old", headers={"If-Match": "*"}).status,
+                lambda: http("GET", f"/kv/{NEW}/{SECRET}").body.rstrip(b"+"),
+                lambda: http("HEAD", f"/kv/{NEW}/{SECRET}").status,
+                lambda: http("GET", f"/kv/{NEW}/closed/absent").status]
+
+    assert amid_move(*(call for http in doors for call in through(http))) == [
+        412, 200, 412, SECRET.encode(), 200, 404] * len(doors)
+    assert cluster.http("GET", f"/kv/{NEW}/{SECRET}").body == SECRET.encode() + b"+" * len(doors)
+    assert (keys(cluster, OLD), keys(cluster, NEW)) == ([], KEYS)
+
+
+def test_single_keys_meet_the_move_through_a_gateway(cluster, gateway, amid_move):
+    check_keys_meet_the_move(cluster, amid_move, [gateway.http])
+
+
+def test_objects_meet_the_move_through_a_gateway(cluster, gateway, amid_move):
+    s3, key, if_absent = gateway.s3(), f"{NEW}/{SECRET}", {"If-None-Match": "*"}
+    upload = s3.begin_upload(key)
+    etag = s3.call("PUT", key, b"part", uploadId=upload, partNumber=1).headers["ETag"]
+    parts = (f"<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
+             "</CompleteMultipartUpload>").encode()
+    elsewhere = s3.begin_upload("www/copy")
+    *refused, value, tags, copied = amid_move(
+        lambda: s3.call("PUT", key, b"other", headers=if_absent),
+        lambda: s3.call("POST", key, parts, headers=if_absent, uploadId=upload),
+        lambda: s3.call("GET", key).body, lambda: s3.call("GET", key, tagging="").status,
+        lambda: s3.copy(key, "www/copy", uploadId=elsewhere, partNumber=1).status)
+    assert [b"PreconditionFailed" in response.body for response in refused] == [True, True]
+    assert (value, tags, copied) == (SECRET.encode(), 200, 200)
+    assert (keys(cluster, OLD), keys(cluster, NEW)) == ([], KEYS)
+
+
+class TestWithMoreNodesThanCopies:
+    @pytest.fixture
+    def cluster(self, make_cluster):
+        need_fuse()
+        return make_cluster(OpenS3, n=3, rf=1)
+
+    def test_single_keys_meet_the_move_through_each_node(self, cluster, amid_move):
+        """The two markers of the move leave at least one node without either."""
+        check_keys_meet_the_move(cluster, amid_move, [functools.partial(cluster.http, node=i) for i in (1, 2, 3)])
 
 
 def test_a_copy_is_as_closed_as_its_source(gateway, amid_move, make_mount):

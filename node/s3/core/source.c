@@ -5,6 +5,7 @@
 
 #include "common/base/minmax.h"
 #include "common/base/text.h"
+#include "node/routes/key_moves.h"
 #include "node/s3/core/calls.h"
 
 static enum s3_code parse_allowed(const struct s3_request *rq, struct span path,
@@ -59,13 +60,23 @@ static void choose_name(struct s3_request *rq)
     s->then(rq);
 }
 
-void source_resolve(struct source *s, struct s3_request *rq, s3_step *then)
+static void resolve_at_rest(struct s3_request *rq)
 {
-    s->then = then;
+    struct source *s = rq->state;
+
     if (s->literal.target == TARGET_OBJECT)
         s3_read(rq, s->name.key, WANTS_RECORD, choose_name);
     else
-        then(rq);
+        s->then(rq);
+}
+
+void source_resolve(struct source *s, struct s3_request *rq, s3_step *then)
+{
+    s->then = then;
+    key_moves_collect(rq->service, REQUEST_OTHER, s->name.key, &rq->moves.check);
+    if (s->literal.target == TARGET_OBJECT)
+        key_moves_add(rq->service, REQUEST_OTHER, s->literal.key, &rq->moves.check);
+    s3_await_moves(rq, resolve_at_rest);
 }
 
 int source_check(const struct source *s, const struct record *rec)
