@@ -255,6 +255,15 @@ def test_a_long_path_to_nothing_costs_few_reads(cluster):
     assert n_requests() - before < 1000
 
 
+def test_a_long_path_to_nothing_costs_a_gateway_few_reads(cluster, everywhere):
+    def n_requests():
+        return cluster.metric(9, "kvfs_peer_requests_total")
+
+    before = n_requests()
+    assert everywhere("www/" + "d/" * 2000 + "a") == 404
+    assert 0 < n_requests() - before < 1000
+
+
 def test_only_a_regular_file_is_served(cluster, mount, everywhere):
     (mount.path / "www/latest").symlink_to("a")
     (mount.path / "www/index.html").symlink_to("a")
