@@ -184,21 +184,6 @@ static bool follows_grant_locked(const struct inode_table *t, const struct inode
     return lookup_locked(t, who->pid).at_us > in->name.granted_us + WALK_US;
 }
 
-bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who)
-{
-    bool has;
-
-    table_lock(t);
-    if (in->kind == INODE_DIR)
-        has = in->name.refused == who->pid || kernel_has_withheld_locked(in);
-    else
-        has = was_refused_since_expiry(&in->name, who) ||
-              ((may_be_retrying_locked(t, who) || follows_grant_locked(t, in, who)) &&
-               has_ended_grant_locked(t, in, who));
-    table_unlock(t);
-    return has;
-}
-
 /* Returns a time after which the thread's present walk has begun; 0: none is known. */
 static uint64_t refused_us_locked(const struct inode_table *t, const struct caller *who)
 {
@@ -222,6 +207,34 @@ static uint64_t reached_us_locked(const struct inode_table *t, const struct call
         return max_u64(refused_us_locked(t, who), lookup.id == in->id ? lookup.at_us : 0);
     us = max_u64(us, max_u64(n->withheld_us, n->granted_us));
     return who->begun_us < us + LATE_WALK_US ? us : 0;
+}
+
+/*
+ * Slow calls keep a name in doubt after the kernel has dropped it, for any time. That does not
+ * concern a thread that has reached the file since.
+ */
+static bool has_outlasted_name_locked(const struct inode_table *t, const struct inode *in,
+                                      const struct caller *who)
+{
+    const struct kernel_name *n = &in->name;
+
+    return who->pid > 0 && n->state == NAME_UNCACHED && who->begun_us < n->ended_us &&
+           reached_us_locked(t, who, in) >= n->dropped_us;
+}
+
+bool kernel_has_refused(struct inode_table *t, struct inode *in, const struct caller *who)
+{
+    bool has;
+
+    table_lock(t);
+    if (in->kind == INODE_DIR)
+        has = in->name.refused == who->pid || kernel_has_withheld_locked(in);
+    else
+        has = was_refused_since_expiry(&in->name, who) || has_outlasted_name_locked(t, in, who) ||
+              ((may_be_retrying_locked(t, who) || follows_grant_locked(t, in, who)) &&
+               has_ended_grant_locked(t, in, who));
+    table_unlock(t);
+    return has;
 }
 
 /*

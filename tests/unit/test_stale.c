@@ -231,6 +231,41 @@ static void calls_that_stall_until_an_outdated_name_has_ended_are_refused_once(v
     assert_int_equal(fs_link(m->fs, request(&who, CALL_LINK), id, dir, "g", &e), 0);
 }
 
+/* The first call may have used f, so its walk keeps that name in doubt for as long as it lasts. */
+static void a_slow_call_does_not_cost_the_open_of_another_link_its_second_try(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    struct inode_table *t = fs_inodes(m->fs);
+    uint64_t id = cached_file(w, "d/f");
+    struct caller slow = m->root, who = m->root;
+    struct inode *in = inode_get(t, id);
+    struct handle *reader;
+    struct fs_entry e;
+
+    kernel_set_ops(t, (struct kernel_ops){.expires_names = true});
+    assert_int_equal(fs_open(m->fs, &m->root, id, O_RDONLY, &reader), 0);
+    slow.pid = 7;
+    who.pid = getpid();
+    assert_int_equal(fs_link(m->fs, request(&m->root, CALL_LINK), id, dir, "g", &e), 0);
+    assert_int_equal(fs_link(m->fs, request(&m->root, CALL_LINK), id, dir, "h", &e), 0);
+    (void)request(&slow, CALL_OPEN);
+    kernel_name_revoked(t, id, clock_now_us() + WALK_US); /* too late to need a repetition */
+    while (kernel_may_have_name(t, NULL, in))
+        nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
+    assert_int_equal(fs_lookup(w->b.fs, &w->b.root, INODE_ROOT, "d", &e), 0);
+    assert_int_equal(fs_unlink(w->b.fs, &w->b.root, e.id, "f"), 0);
+    assert_true(kernel_may_have_name(t, &slow, in));
+    assert_int_equal(try_open(m, &who, id), -ESTALE);
+    assert_int_equal(fs_lookup(m->fs, request(&who, CALL_LOOKUP), dir, "g", &e), 0);
+    assert_int_equal(e.id, id);
+    assert_true(kernel_may_have_name(t, &slow, in));
+    assert_int_equal(try_open(m, &who, id), 0);
+    assert_int_equal(try_open(m, &slow, id), -ESTALE);
+    mounted_close(m, reader);
+    inode_put(t, in);
+}
+
 /* The kernel would give the new name to its entry of the replaced file, which stat would show. */
 static void a_rename_by_the_cached_name_of_a_replaced_file_is_refused_once(void **state)
 {
@@ -426,6 +461,7 @@ int main(void)
         TEST(the_lookup_of_another_link_does_not_vouch_for_a_cached_name),
         TEST(a_refusal_does_not_count_for_another_thread_in_its_slot),
         TEST(calls_that_stall_until_an_outdated_name_has_ended_are_refused_once),
+        TEST(a_slow_call_does_not_cost_the_open_of_another_link_its_second_try),
         TEST(a_rename_by_the_cached_name_of_a_replaced_file_is_refused_once),
         TEST(a_walk_through_a_moved_directory_is_refused_after_its_revalidation_too),
         TEST(a_slow_walk_through_an_old_name_is_remembered),
