@@ -269,6 +269,17 @@ static bool may_have_missed_move(struct inode_table *t, const struct caller *who
     return false;
 }
 
+/*
+ * True if the request has come too late to be checked against the name. Slow calls put that off,
+ * but there is no such check once the inode has a new name.
+ */
+static bool is_after_name(const struct inode *in, const struct caller *who)
+{
+    const struct kernel_name *n = &in->name;
+
+    return who->begun_us >= (inode_is_named(in) ? n->dropped_us + WALK_US : n->ended_us);
+}
+
 bool kernel_may_have_stalled(struct inode_table *t, const struct caller *who, struct inode *in)
 {
     const struct kernel_name *n = &in->name;
@@ -277,7 +288,7 @@ bool kernel_may_have_stalled(struct inode_table *t, const struct caller *who, st
     table_lock(t);
     (void)kernel_has_name_locked(in); /* ends a name that is due */
     /* The first try may have been refused early, in the GETATTR of its permission check. */
-    may = in->kind == INODE_FILE && n->ended_key.len > 0 && who->begun_us >= n->ended_us &&
+    may = in->kind == INODE_FILE && n->ended_key.len > 0 && is_after_name(in, who) &&
           reached_us_locked(t, who, in) < n->dropped_us && !was_refused_since_expiry(n, who);
     table_unlock(t);
     return may || may_have_missed_move(t, who, in->misled_us);

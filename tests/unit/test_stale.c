@@ -231,6 +231,13 @@ static void calls_that_stall_until_an_outdated_name_has_ended_are_refused_once(v
     assert_int_equal(fs_link(m->fs, request(&who, CALL_LINK), id, dir, "g", &e), 0);
 }
 
+static void end_name(struct inode_table *t, struct inode *in)
+{
+    kernel_name_revoked(t, in->id, clock_now_us() + WALK_US); /* too late to need a repetition */
+    while (kernel_may_have_name(t, NULL, in))
+        nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
+}
+
 /* The first call may have used f, so its walk keeps that name in doubt for as long as it lasts. */
 static void a_slow_call_does_not_cost_the_open_of_another_link_its_second_try(void **state)
 {
@@ -250,9 +257,7 @@ static void a_slow_call_does_not_cost_the_open_of_another_link_its_second_try(vo
     assert_int_equal(fs_link(m->fs, request(&m->root, CALL_LINK), id, dir, "g", &e), 0);
     assert_int_equal(fs_link(m->fs, request(&m->root, CALL_LINK), id, dir, "h", &e), 0);
     (void)request(&slow, CALL_OPEN);
-    kernel_name_revoked(t, id, clock_now_us() + WALK_US); /* too late to need a repetition */
-    while (kernel_may_have_name(t, NULL, in))
-        nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
+    end_name(t, in);
     assert_int_equal(fs_lookup(w->b.fs, &w->b.root, INODE_ROOT, "d", &e), 0);
     assert_int_equal(fs_unlink(w->b.fs, &w->b.root, e.id, "f"), 0);
     assert_true(kernel_may_have_name(t, &slow, in));
@@ -262,6 +267,34 @@ static void a_slow_call_does_not_cost_the_open_of_another_link_its_second_try(vo
     assert_true(kernel_may_have_name(t, &slow, in));
     assert_int_equal(try_open(m, &who, id), 0);
     assert_int_equal(try_open(m, &slow, id), -ESTALE);
+    mounted_close(m, reader);
+    inode_put(t, in);
+}
+
+static void a_slow_call_does_not_admit_a_stalled_open_to_a_renamed_file(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    struct inode_table *t = fs_inodes(m->fs);
+    uint64_t id = cached_file(w, "d/f");
+    struct caller slow = m->root, stalled = m->root;
+    struct inode *in = inode_get(t, id);
+    struct handle *reader;
+
+    kernel_set_ops(t, (struct kernel_ops){.expires_names = true});
+    assert_int_equal(fs_open(m->fs, &m->root, id, O_RDONLY, &reader), 0);
+    slow.pid = 7;
+    stalled.pid = getpid();
+    (void)request(&slow, CALL_OPEN);
+    testbed_rename(w->bed, "d/f", "d/f.1");
+    testbed_put(w->bed, "d/f", "new");
+    assert_int_equal(look_up(m, "f"), 0);
+    end_name(t, in);
+    assert_true(kernel_may_have_name(t, &slow, in));
+    assert_int_equal(look_up(m, "f.1"), 0);
+    assert_true(inode_is_named(in));
+    assert_int_equal(try_open(m, &stalled, id), -ESTALE);
+    assert_int_equal(try_open(m, &stalled, id), 0);
     mounted_close(m, reader);
     inode_put(t, in);
 }
@@ -462,6 +495,7 @@ int main(void)
         TEST(a_refusal_does_not_count_for_another_thread_in_its_slot),
         TEST(calls_that_stall_until_an_outdated_name_has_ended_are_refused_once),
         TEST(a_slow_call_does_not_cost_the_open_of_another_link_its_second_try),
+        TEST(a_slow_call_does_not_admit_a_stalled_open_to_a_renamed_file),
         TEST(a_rename_by_the_cached_name_of_a_replaced_file_is_refused_once),
         TEST(a_walk_through_a_moved_directory_is_refused_after_its_revalidation_too),
         TEST(a_slow_walk_through_an_old_name_is_remembered),
