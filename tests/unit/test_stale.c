@@ -131,6 +131,28 @@ static void an_open_survives_two_replacements(void **state)
     mounted_close(m, h);
 }
 
+static bool root_attrs_hold(struct mounted *m)
+{
+    struct stat st;
+
+    assert_int_equal(fs_getattr(m->fs, &m->root, INODE_ROOT, NULL, &st), 0);
+    return fs_attrs_hold(m->fs, INODE_ROOT, &st);
+}
+
+/* A revocation that overtook the first reply would leave the kernel with mode 0. */
+static void the_root_has_no_attributes_to_revoke_before_its_first_lookup(void **state)
+{
+    struct world *w = *state;
+    struct mounted *b = &w->b;
+
+    b->fs->checks_permissions = true;
+    cache_on_live(fs_inodes(b->fs), true);
+    assert_false(root_attrs_hold(b));
+    b->root.begun_us = clock_now_us();
+    assert_int_equal(fs_lookup(b->fs, &b->root, INODE_ROOT, "d", &(struct fs_entry){0}), 0);
+    assert_true(root_attrs_hold(b));
+}
+
 /* --- what a thread's earlier requests prove --- */
 
 static struct caller *request(struct caller *who, enum fs_call call)
@@ -491,6 +513,7 @@ int main(void)
         TEST(stat_shows_own_appends_to_a_file_that_was_renamed_and_renamed_back),
         TEST(invalidation_for_a_lock_drops_listings),
         TEST(an_open_survives_two_replacements),
+        TEST(the_root_has_no_attributes_to_revoke_before_its_first_lookup),
         TEST(the_lookup_of_another_link_does_not_vouch_for_a_cached_name),
         TEST(a_refusal_does_not_count_for_another_thread_in_its_slot),
         TEST(calls_that_stall_until_an_outdated_name_has_ended_are_refused_once),
