@@ -127,6 +127,13 @@ static int draft_tombstone(const struct key_write *w, const struct record *cur, 
     return 0;
 }
 
+/* A killed copy leaves writes on a minority, which no cut shows until another write meets them. */
+static bool is_earlier_attempt(const struct key_change *c, const struct record *cur)
+{
+    return c->is_copy && !record_is_home(cur) && cur->mtime_ns == c->rec.mtime_ns &&
+           cur->size == c->rec.size && cur->mode == c->rec.mode;
+}
+
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
     struct key_write *w = ctx;
@@ -137,7 +144,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     if (deletes(&w->change) || w->step == STEP_MAKE_ROOM)
         return draft_tombstone(w, cur, next);
     if (w->change.kind == CHANGE_CREATE && record_is_live(cur) &&
-        !key_is_soft_deleted(w->change.key, cur->mode))
+        !key_is_soft_deleted(w->change.key, cur->mode) && !is_earlier_attempt(&w->change, cur))
         return -EEXIST;
     if (marker_is_moving(w->change.key, cur))
         return DIRECTORY_MOVING;

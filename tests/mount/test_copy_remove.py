@@ -4,6 +4,7 @@ import fcntl
 import json
 import os
 import random
+import shutil
 import signal
 import subprocess
 
@@ -140,6 +141,19 @@ def test_an_interrupted_copy_looks_unfinished_and_can_be_repeated(cluster, mount
     assert contents(cluster, "dst/") == contents(cluster, "src/")
     soon(lambda: (mount.path / "dst").stat().st_mode & 0o7777, 0o751)
     assert "exists" in refusal(cluster, "copy", "src", "dst")
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("store, code", [(shutil.copy2, 0), (shutil.copy, 5)], ids=["earlier-attempt", "other-program"])
+def test_a_repeated_copy_tells_its_own_late_write_from_anothers(cluster, mount, store, code):
+    load(cluster, "src", MANY)
+    (mount.path / "src/z-last").write_text("last")
+    with frozen_copy(cluster) as process:
+        process.kill()
+    cluster.http("PUT", "/kv/dst/upload", b"makes it ask")
+    with asking(cluster, "copy", "src", "dst") as process:
+        store(mount.path / "src/z-last", mount.path / "dst/z-last")
+    assert process.returncode == code
 
 
 @pytest.mark.root
