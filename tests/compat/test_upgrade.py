@@ -41,7 +41,7 @@ def test_rolling_upgrade_and_the_way_back(make_cluster, release):
                      **data.cluster_options("rocksdb"))
     expected, installed = data.fill(c), c.dir / "kvfs"
     with mock.patch.object(kvtest, "KVFS", install(release.build() / "fs/kvfs")):
-        old = c.mount("old", ["restart", "timeout=60"])
+        old = c.mount("old", ["restart", "default_permissions", "timeout=60"])
     new = c.mount("new", ["timeout=60"])
 
     roll_with_open_files(c, old, new, check_and_work_together, reload)

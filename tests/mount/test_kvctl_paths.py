@@ -51,7 +51,8 @@ def test_every_command_takes_such_a_path(cluster, top, tmp_path):
     kvctl(cluster, "backup", archive := tmp_path / "app.tar", "--prefix", top / "team/app")
     assert run(cluster, "copy", "./app", "../new/app", **here)["path"] == "new/app/"
     kvctl(cluster, "remove", "./app/build", "--yes", **here)
-    assert len(run(cluster, "deletions", "--path=./app/build", "--list", **here)["events"]) == 2
+    events = run(cluster, "deletions", "--path=./app/build", "--list", **here)["events"]
+    assert {event["key"] for event in events} == {"team/app/build/", "team/app/build/file"}
     assert run(cluster, "snapshot", "restore", "s", "--missing", "--path=./app/build", **here)["created"] == 2
     kvctl(cluster, "snapshot", "restore", "s", "--into=./one", **here)
     kvctl(cluster, "restore", archive, "--into=./two", **here)
