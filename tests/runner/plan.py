@@ -21,7 +21,7 @@ SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", CASES, EXPLORER
 # Each builds the previous release.
 UPGRADES = tuple(f"compat/test_{name}.py"
                  for name in """upgrade reload* compressed contention mixed_load new_archives
-                                offsite_backups signed_tombstones""".split())
+                                offsite_backups signed_tombstones tight_disks""".split())
 ARM64_PACKAGE = "package/test_arm64.py"
 DOWNLOAD = "package/test_release.py"  # it packages the last release too
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"
