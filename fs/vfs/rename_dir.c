@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "common/base/log.h"
+#include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
 
 static int store_file(void *arg, struct caller *helper, struct file *f)
@@ -226,8 +227,13 @@ static int exchange_with_empty(struct fs *fs, struct caller *who, const struct n
     struct record_copy marker = {0};
     struct move_args args = {
         .number = at_dir->meta.ino, .successor = SUCCESSOR_MARKER, .leaves = &marker.rec};
+    struct inode *in = inode_find(fs->inodes, buf_span(&empty->subdir), INODE_DIR);
     int err = dir_check_empty(fs, who, buf_span(&empty->subdir));
 
+    /* The marker moves as it is read here, so a time that was stored later would be lost. */
+    if (err == 0 && in != NULL)
+        err = dirtime_store(fs, who, in);
+    inode_put(fs->inodes, in);
     if (err == 0)
         err = marker_read(fs, who, buf_span(&empty->subdir), &marker);
     if (err == 0)
