@@ -111,7 +111,7 @@ class RedisCluster(Cluster):
             words[words.index("--store") + 1] = self.store_url(i)
             words[words.index("--fsync") + 1] = self.redis_fsync or self.fsync
             if self.redis[i].password:
-                (file := self.dir / "redis.password").touch(mode=0o600)
+                (file := self.dir / f"redis-{i}.password").touch(mode=0o600)  # another node may be reading its own
                 file.write_text(self.redis[i].password)
                 words += ["--redis-password-file", str(file)]
         return words
