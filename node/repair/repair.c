@@ -422,7 +422,8 @@ static void note_room(struct repair *rp, const struct answer *a)
     uint64_t kib;
     bool is_known = a->disk_total > 0 && answer_find_known(a, KNOWN_DISK_ROOM, &kib);
 
-    room_report(&rp->room, is_known ? replica_plain_len(rp->opts.replica, kib << 10) : ROOM_UNLIMITED);
+    room_report(&rp->room,
+                is_known ? replica_plain_len(rp->opts.replica, kib << 10) : ROOM_UNLIMITED);
     if (!room_has_returned(&rp->room, repair_now_us(&rp->part)))
         return;
     for (unsigned i = 0; i < rp->n_peers; i++)

@@ -43,7 +43,7 @@ static int open_dir(const struct redis_info *info)
     return -1;
 }
 
-/* Returns by how much the periodic dump may still grow. One that is not in sight counts as empty. */
+/* Returns by how much the periodic dump may still grow. An unseen one counts as empty. */
 static uint64_t dump_growth(int dir_fd, const struct redis_info *info)
 {
     struct stat st;
