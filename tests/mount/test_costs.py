@@ -3,6 +3,7 @@
 With one node each round is one HTTP request, and the mounts that are measured have no timers (costs.py). So the counts
 are exact. A mount prepares writes ahead once it has seen a series, so the first few of some operations cost more."""
 import fcntl
+import itertools
 import os
 import pathlib
 import re
@@ -108,24 +109,37 @@ def count_default(a):
             check_costs(each(rounds_sent, a / directory, operation), (40, rounds))
             eq([name[:3] for name in os.listdir(a / directory)], NAMES)
 
-    # After the renames: until the feed has reported a removed directory, each checks its own.
-    for operation, rounds, messages in (os.unlink, 1, 80), (os.rmdir, 3, 195):
-        what = operation.__name__
-        with t.claim(f"rounds of {what} in the order of an open listing: {rounds}, and what is sent ahead"):
-            fd = os.open(a / what, os.O_RDONLY)
-            eq(os.listdir(fd), NAMES)
-            costs = each(requests_sent, a / what, operation)
-            eq(statistics.mode(costs), rounds)
-            check_waste(sum(costs), messages)
-            os.close(fd)
-            eq(os.listdir(a / what), [])
-
     # The attributes of the root, and those that a lookup brings, expire within a second of the true clock.
     with entered(a / ".kvfs") as status_files, entered(a / "calls") as inside:
+        # After the renames: until the feed has reported a removed directory, each checks its own.
+        count_removals(status_files, a / "unlink", os.unlink, rounds=1, messages=80)
+        count_removals(status_files, a / "rmdir", os.rmdir, rounds=3, messages=199)
         count_calls(status_files, inside)
         with t.claim("a write takes no request"), open(inside / "many", "wb", buffering=0) as f:
             f.write(b"first")
             check_costs(costs_of(lambda: requests_sent(a), f.write, [b"x"] * 40), (40, 0))
+
+
+def count_removals(status_files, directory, remove, rounds, messages):
+    """Listed directories expire by the true clock. Each lookup that then follows takes a message, and is left out."""
+    def counter():
+        text = (status_files / "metrics").read_text()
+        lookups = re.search(r'kvfs_call_seconds_count{call="lookup"} (\d+)', text)[1]
+        return int(metric(text, "kvfs_peer_requests_total")) - int(lookups)
+
+    with t.claim(f"rounds of {remove.__name__} in the order of an open listing: {rounds}, and what is sent ahead"):
+        fd = os.open(directory, os.O_RDONLY)
+        eq(os.listdir(fd), NAMES)
+        # A reading has lookups of its own. No message is missed between two readings, as one sent ahead could be.
+        first, readings = counter(), [counter()]
+        for name in NAMES:
+            remove(name, dir_fd=fd)
+            readings.append(counter())
+        costs = [after - before - (readings[0] - first) for before, after in itertools.pairwise(readings)]
+        eq(statistics.mode(costs), rounds)
+        check_waste(sum(costs), messages)
+        os.close(fd)
+        eq(os.listdir(directory), [])
 
 
 def count_calls(status_files, directory):
