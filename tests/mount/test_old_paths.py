@@ -107,10 +107,11 @@ def deep_tree(cluster, there):
     for directory in "left/old", "right":
         (there / directory).mkdir(parents=True)
     (there / "left/old/log").write_bytes(b"moved")
+    (there / "left/old/d").mkdir(0o700)
     subprocess.run(["sync", there / "left", there / "left/old"], check=True)
-    stored_ns = (there / "left/old").stat().st_mtime_ns
+    stored_ns = (there / "left/old/d").stat().st_mtime_ns
     cluster.http("PUT", f"/kv/left/old/{DEEP_KEY}", b"")
-    wait_until(lambda: (there / "left/old").stat().st_mtime_ns > stored_ns, 60, "the node has stored the PUT's time")
+    wait_until(lambda: (there / "left/old/d").stat().st_mtime_ns > stored_ns, 60, "the node has stored the PUT's time")
 
 
 def rename_slowly(wire, top):
@@ -181,6 +182,8 @@ class TestUnfinishedRename:
         self.reconnect(cluster, wire, cut_off)
         soon((cut_off.path / "right/new" / DEEP_KEY).read_bytes, b"theirs")
         assert cluster.http("GET", f"/kv/left/old/{DEEP_KEY}").status == 200
+        fresh = cluster.mount("fresh").path
+        assert [(fresh / name / "d").stat().st_mode & 0o777 for name in ("left/old", "right/new")] == [0o700] * 2
 
 
 class TestBind:

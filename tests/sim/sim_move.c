@@ -64,6 +64,7 @@ struct tree {
     unsigned n;
     char keys[KEYS_MAX][PATH_LEN];
     uint64_t numbers[KEYS_MAX];
+    uint32_t owners[KEYS_MAX];
 };
 
 static int wait_for(struct sim_client *cl, const struct op *op, const struct outcome *o)
@@ -90,6 +91,7 @@ static int put_edit(void *ctx, const struct record *cur, struct value cur_value,
     (void)cur, (void)cur_value;
     next->rec.rdev = *(const uint64_t *)ctx;
     next->rec.flags = next->rec.rdev == 0 ? RECORD_TOMBSTONE : 0;
+    next->rec.uid = (uint32_t)next->rec.rdev; /* so no two keys have the same rights */
     return 0;
 }
 
@@ -111,6 +113,7 @@ static void on_listed(void *arg, struct list_result *res)
     for (t->n = 0; res->err == 0 && entry_next(&c, &e) > 0; t->n++) {
         (void)snprintf(t->keys[t->n], PATH_LEN, "%.*s", (int)e.key.len, e.key.data);
         t->numbers[t->n] = e.rdev;
+        t->owners[t->n] = e.uid;
     }
     t->outcome = (struct outcome){true, res->err};
 }
@@ -903,31 +906,115 @@ static void a_key_keeps_its_last_16_forwards(void **state)
     assert_keeps_16_forwards("directory/");
 }
 
-static void a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated(void **state)
+/* Returns a tree whose mover has died with its target reserved, and in which a key has appeared there. */
+static struct sim_client *plant_conflict(const char *taken)
 {
-    struct sim_client *cl = NULL;
-    struct outcome o;
-    struct stopper s;
+    static unsigned n_requests = 1; /* the same for each call, so it is searched once */
+    static struct outcome o;
+    static struct stopper s;
+    struct sim_client *cl;
 
-    (void)state;
-    for (unsigned n = 1; cl == NULL || strstr(keys_of(cl), "b/x/") == NULL; n++) {
-        if (cl != NULL) {
-            sim_run(cl->sim, 2000000);
-            sim_free(cl->sim);
-        }
+    for (;; n_requests++) {
         cl = plant_tree(1, false);
-        s = (struct stopper){.n_left = n};
+        s = (struct stopper){.n_left = n_requests};
         o = (struct outcome){0};
         assert_true(stop_mover(cl->sim, &s, &o));
+        if (strstr(keys_of(cl), "b/x/") != NULL)
+            break;
+        sim_run(cl->sim, 2000000);
+        sim_free(cl->sim);
     }
-    put(cl, "b/x/f", 60); /* as an HTTP client would, which does not wait for moves */
+    put(cl, taken, 60); /* as an HTTP client would, whose check came before the claim */
+    return cl;
+}
+
+/* Each of the first files is in a directory of the owner that it had. */
+static void assert_rights_are_kept(struct sim_client *cl)
+{
+    unsigned n_files = 0;
+    struct tree t;
+
+    list_tree(cl, &t);
+    for (unsigned i = 0; i < t.n; i++) {
+        if (t.numbers[i] <= FILE_BASE || key_is_marker(span_str(t.keys[i])))
+            continue;
+        assert_int_equal(strlen(t.keys[i - 1]) + 1, strlen(t.keys[i]));
+        assert_int_equal(t.owners[i - 1], t.numbers[i] - FILE_BASE);
+        n_files++;
+    }
+    assert_int_equal(n_files, N_DIRS);
+}
+
+static void assert_withdraws_and_repeats(struct sim_client *cl, const char *taken, const char *keys)
+{
     assert_int_equal(await_move(cl, "a/", AWAIT_OR_COMPLETE), 0);
-    assert_string_equal(keys_of(cl), "a/ a/f " MOVED_KEYS);
+    assert_string_equal(keys_of(cl), keys);
+    assert_rights_are_kept(cl);
     assert_int_equal(move(cl, "c/", "b/x/", false), -ENOTEMPTY);
-    put(cl, "b/x/f", 0);
+    assert_int_equal(move(cl, "a/", "b/x/", false), -ENOTEMPTY);
+    assert_string_equal(keys_of(cl), keys);
+    assert_rights_are_kept(cl);
+    put(cl, taken, 0);
     assert_int_equal(move(cl, "a/", "b/x/", false), 0);
+    assert_string_equal(keys_of(cl), MOVED_KEYS);
     assert_null(check_tree(cl));
+    sim_run(cl->sim, 2000000);
     sim_free(cl->sim);
+}
+
+#define DEEP_KEY "b/x/s/t/f"
+#define DEEP_KEY_STAYS "a/ a/s/ a/s/t/ a/s/t/f " MOVED_KEYS
+
+static void a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated(void **state)
+{
+    (void)state;
+    assert_withdraws_and_repeats(plant_conflict("b/x/f"), "b/x/f", "a/ a/f " MOVED_KEYS);
+    assert_withdraws_and_repeats(plant_conflict(DEEP_KEY), DEEP_KEY, DEEP_KEY_STAYS);
+}
+
+static void a_directory_whose_new_name_is_taken_keeps_its_keys(void **state)
+{
+    (void)state;
+    assert_withdraws_and_repeats(plant_conflict("b/x/s/"), "b/x/s/",
+                                 "a/ a/s/ a/s/f a/s/t/ a/s/t/f b/ b/f b/x/ b/x/f b/x/s/ c/ c/f");
+}
+
+/* A second client takes the move over when the first has stopped. */
+static void sweep_withdrawals(uint64_t pause_us)
+{
+    bool stopped = true;
+
+    for (unsigned n = 1; stopped; n++) {
+        struct sim_client *cl = plant_conflict(DEEP_KEY);
+        struct stopper s = {.tap.route = count_down, .n_left = n, .pause_us = pause_us};
+        struct outcome surveyed = {0}, first = {0}, second = {0};
+        struct move_survey survey = {0};
+        struct op *op = survey_move(cl->client, span_str("a/"), &survey, on_ended, &surveyed);
+
+        assert_int_equal(wait_for(cl, op, &surveyed), 0);
+        s.mover = sim_client_start(cl->sim, pause_us > 0 ? 60000 : 500);
+        cl->sim->tap = &s.tap;
+        assert_non_null(complete_move(s.mover->client, &survey, on_ended, &first));
+        while (s.n_left > 0 && !first.done)
+            sim_step(cl->sim);
+        stopped = s.n_left == 0;
+        (void)wait_for(cl, complete_move(cl->client, &survey, on_ended, &second), &second);
+        while (!first.done)
+            sim_step(cl->sim);
+        assert_string_equal(keys_of(cl), DEEP_KEY_STAYS);
+        assert_rights_are_kept(cl);
+        move_survey_fini(&survey);
+        sim_run(cl->sim, 2000000);
+        sim_free(cl->sim);
+    }
+}
+
+static void keys_that_stay_keep_their_rights_if_the_mover_dies_or_stalls_at_any_step(void **state)
+{
+    (void)state;
+    sweep_withdrawals(0);
+    sweep_withdrawals(30000);
+    sweep_withdrawals(10000000);
 }
 
 int main(int argc, char **argv)
@@ -941,6 +1028,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_claim_or_an_origin_alone_moves_nothing),
         cmocka_unit_test(a_key_keeps_its_last_16_forwards),
         cmocka_unit_test(a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated),
+        cmocka_unit_test(a_directory_whose_new_name_is_taken_keeps_its_keys),
+        cmocka_unit_test(keys_that_stay_keep_their_rights_if_the_mover_dies_or_stalls_at_any_step),
         cmocka_unit_test(after_a_kill_at_any_step_either_name_leads_to_the_old_tree_or_the_new),
         cmocka_unit_test(after_a_kill_at_any_step_a_reader_never_gets_a_target_without_a_number),
         cmocka_unit_test(after_a_kill_at_any_step_an_exchange_has_lost_neither_directory),

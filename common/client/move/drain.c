@@ -4,6 +4,8 @@
  * A page goes in waves, one for each depth. So while the marker of a subdirectory is in its place,
  * so is everything below it, and a mount needs to watch no other key.
  *
+ * What lies below a marker that has to stay also stays, since that marker has its rights.
+ *
  * The old name may belong to a new directory by the time a slow mover gets to a key. A rename is
  * therefore conditional on the version that was listed before the claim was last checked.
  */
@@ -30,6 +32,7 @@ enum item_state {
 struct item {
     struct entry entry;
     unsigned depth;
+    uint64_t stand_in; /* of a marker: the number that it has if this claim has stored it */
     enum item_state state;
     struct rename_args rename;
     struct buf to, attrs;
@@ -45,6 +48,7 @@ struct drain {
     struct await_args inner;
 
     unsigned n_passes, n_seen, n_kept; /* the last two of this pass */
+    struct buf kept_dirs; /* each a u32 length and a marker that stays, above keys yet to come */
     struct list_result page;
     struct item *items; /* by depth */
     unsigned n_items, next;
@@ -64,6 +68,9 @@ static int check_source(void *ctx, const struct record *source)
 {
     const struct item *it = ctx;
 
+    /* Somebody is about to withdraw the claim, and relies on this marker. */
+    if (it->stand_in != 0 && source->rdev == it->stand_in)
+        return -EEXIST;
     if (it->state == ITEM_LISTED && ballot_cmp(source->version, it->entry.version) != 0)
         return KEY_CHANGED;
     /* Another move has just begun here. The next pass waits until that has withdrawn. */
@@ -84,13 +91,50 @@ static int edit_target(void *ctx, const struct record *source, const struct reco
     struct item *it = ctx;
     int err = 0;
 
-    if (record_is_live(target) && !is_copy(source, target))
-        return -EEXIST;
+    if (record_is_live(target) && !is_copy(source, target)) {
+        if (!key_is_marker(it->entry.key) || !is_stand_in_for(source, target))
+            return -EEXIST;
+        *next = *target;
+        return 0;
+    }
     if (marker_is_moving(it->entry.key, source)) { /* that move will meet ours, and withdraw */
         err = marker_set_claim(source->attrs, (struct move_claim){0}, &it->attrs);
         next->attrs = buf_span(&it->attrs);
     }
     return err;
+}
+
+static bool is_in_kept_directory(const struct drain *d, struct span key)
+{
+    for (struct cursor c = cursor_of(buf_span(&d->kept_dirs)); cursor_left(&c) > 0;) {
+        if (span_has_prefix(key, cursor_bytes(&c, cursor_u32(&c))))
+            return true;
+    }
+    return false;
+}
+
+static void keep_directory(struct drain *d, struct span marker)
+{
+    buf_u32(&d->kept_dirs, (uint32_t)marker.len);
+    buf_add_span(&d->kept_dirs, marker);
+    if (d->err == 0)
+        d->err = d->kept_dirs.err;
+}
+
+/* Forgets the directories that end before the next page. */
+static int prune_kept_directories(struct drain *d, struct span start_after)
+{
+    struct buf all = d->kept_dirs;
+
+    d->kept_dirs = (struct buf){0};
+    for (struct cursor c = cursor_of(buf_span(&all)); cursor_left(&c) > 0;) {
+        struct span marker = cursor_bytes(&c, cursor_u32(&c));
+
+        if (span_has_prefix(start_after, marker))
+            keep_directory(d, marker);
+    }
+    buf_fini(&all);
+    return d->err;
 }
 
 static void rename_some(struct drain *d);
@@ -105,6 +149,8 @@ static void on_renamed(void *arg, struct write_result *res)
     it->state = is_changed && it->state == ITEM_LISTED ? ITEM_CHANGED : ITEM_DONE;
     d->n_changed += it->state == ITEM_CHANGED;
     d->n_kept += res->err == -EEXIST || res->same_file;
+    if (res->err == -EEXIST && key_is_marker(it->entry.key))
+        keep_directory(d, it->entry.key);
     if (d->args->wrote != NULL) {
         d->args->wrote(d->args->ctx, it->rename.from, &(struct write_result){.err = -ENOENT});
         d->args->wrote(d->args->ctx, it->rename.to, res);
@@ -123,6 +169,7 @@ static int start_rename(struct drain *d, struct item *it)
     struct span key = it->entry.key;
     struct op *op;
 
+    it->stand_in = key_is_marker(key) ? stand_in_number(d->claim_id, key) : 0;
     buf_set(&it->to, d->args->to);
     buf_add(&it->to, key.data + d->args->from.len, key.len - d->args->from.len);
     it->rename = (struct rename_args){.from = key,
@@ -175,6 +222,10 @@ static void rename_some(struct drain *d)
     while (d->err == 0 && !pauses && d->next < d->n_items && may_start(d, &d->items[d->next])) {
         struct item *it = &d->items[d->next++];
 
+        if (it->state != ITEM_DONE && is_in_kept_directory(d, it->entry.key)) {
+            it->state = ITEM_DONE;
+            d->n_kept++;
+        }
         d->err = it->state != ITEM_DONE ? start_rename(d, it) : 0;
     }
     if (d->renames.n > 0)
@@ -358,7 +409,10 @@ static void list_on(struct drain *d)
         d->n_passes++;
         d->n_seen = d->n_kept = 0;
     }
-    job_await(&d->job, client_list(d->job.op.c, &args, on_listed, d));
+    if (prune_kept_directories(d, args.start_after) < 0)
+        job_finish(&d->job, d->err);
+    else
+        job_await(&d->job, client_list(d->job.op.c, &args, on_listed, d));
 }
 
 /* --- the job ---------------------------------------------------------------------------------- */
@@ -390,6 +444,7 @@ static void drain_finish(struct job *job, int err)
     (void)err;
     op_end_now(d->keepalive);
     free_items(d);
+    buf_fini(&d->kept_dirs);
     list_result_fini(&d->page);
 }
 

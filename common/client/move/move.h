@@ -5,6 +5,7 @@
  *
  *   move.c     the steps of a move, for the mover and for whoever completes it
  *   drain.c    renames the keys
+ *   stand_in.c   gives markers back to the keys that have to stay
  *   successor.c  gives the old name to a file
  *   survey.c   finds out how far a move has come
  *   await.c    waits for a move, and takes it over if it is abandoned
@@ -47,7 +48,7 @@ struct move_args {
  * -ENOENT: there is no such source marker, or parent. -EEXIST, -ENOTEMPTY: the target exists.
  * -ENAMETOOLONG. -EBUSY: other moves kept getting in the way. After an error of the cluster or a
  * cancel, others complete or undo the move. -ENOTEMPTY may also mean that a client which ignores
- * moves has taken some new names meanwhile; those keys stay under the old one.
+ * moves has taken some new names meanwhile; those keys stay under the old one, with their rights.
  */
 struct op *client_move(struct client *c, const struct move_args *args, op_done_fn *done, void *arg);
 

@@ -51,6 +51,14 @@ struct op *measure_keys(struct client *c, const struct move_args *args, op_done_
 struct op *drain_keys(struct client *c, const struct move_args *args, uint64_t claim_id,
                       op_done_fn *done, void *arg);
 
+/* Stores a stand-in for each marker that has moved away from above a key. CLAIM_LOST. */
+struct op *place_stand_ins(struct client *c, const struct move_args *args, uint64_t claim_id,
+                           op_done_fn *done, void *arg);
+/* Returns the inode number that this claim gives to the stand-in at a key. */
+uint64_t stand_in_number(uint64_t claim_id, struct span key);
+/* True if the marker `source` says nothing that the marker `target` does not, so that they merge. */
+bool is_stand_in_for(const struct record *source, const struct record *target);
+
 /* Appends move_claim.successor. */
 void successor_encode(struct buf *out, const struct move_args *args);
 /* Gives the old name to the file that the claim stands for, if any. CLAIM_LOST. */

@@ -31,26 +31,10 @@ struct writing {
 
 /* --- the edit --------------------------------------------------------------------------------- */
 
-static bool is_right(enum attr_kind kind, struct span name)
-{
-    return kind == ATTR_XATTR && (span_has_prefix(name, span_str("system.")) ||
-                                  span_has_prefix(name, span_str("security.")));
-}
-
-static void add_rights(struct buf *out, struct span attrs)
-{
-    struct span name, value;
-    enum attr_kind kind;
-
-    for (size_t pos = 0; attr_next(attrs, &pos, &kind, &name, &value) == 1;)
-        if (is_right(kind, name))
-            attr_add(out, kind, name, value);
-}
-
 static int soft_delete(struct writing *w, const struct record *marker, struct draft *next)
 {
     buf_clear(&w->attrs);
-    add_rights(&w->attrs, marker->attrs);
+    marker_add_rights(&w->attrs, marker->attrs);
     next->rec = marker_soft_deleted(marker, buf_span(&w->attrs));
     next->replaces = true;
     return w->attrs.err;
@@ -63,9 +47,9 @@ static int take_rights(struct writing *w, const struct record *soft_deleted, str
     enum attr_kind kind;
 
     buf_clear(&w->attrs);
-    add_rights(&w->attrs, soft_deleted->attrs);
+    marker_add_rights(&w->attrs, soft_deleted->attrs);
     for (size_t pos = 0; attr_next(next->rec.attrs, &pos, &kind, &name, &value) == 1;) {
-        if (!is_right(kind, name))
+        if (!marker_attr_is_right(kind, name))
             attr_add(&w->attrs, kind, name, value);
         if (next->value_id != NULL && next->value_id >= value.data &&
             next->value_id < value.data + value.len)

@@ -5,7 +5,6 @@
 #include <sys/stat.h>
 
 #include "common/proto/attrs/acl.h"
-#include "common/proto/attrs/attr_list.h"
 #include "common/proto/keypath.h"
 
 static bool find(const struct record *marker, const char *name, struct cursor *out)
@@ -21,6 +20,22 @@ static bool find(const struct record *marker, const char *name, struct cursor *o
 static bool is_directory(struct span key)
 {
     return key_is_marker(key) && key_check(key) == 0;
+}
+
+bool marker_attr_is_right(enum attr_kind kind, struct span name)
+{
+    return kind == ATTR_XATTR && (span_has_prefix(name, span_str("system.")) ||
+                                  span_has_prefix(name, span_str("security.")));
+}
+
+void marker_add_rights(struct buf *out, struct span attrs)
+{
+    struct span name, value;
+    enum attr_kind kind;
+
+    for (size_t pos = 0; attr_next(attrs, &pos, &kind, &name, &value) == 1;)
+        if (marker_attr_is_right(kind, name))
+            attr_add(out, kind, name, value);
 }
 
 struct record marker_soft_deleted(const struct record *marker, struct span attrs)

@@ -6,6 +6,7 @@
 #ifndef KVFS_COMMON_PROTO_ATTRS_MARKER_H
 #define KVFS_COMMON_PROTO_ATTRS_MARKER_H
 
+#include "common/proto/attrs/attr_list.h"
 #include "common/proto/record.h"
 
 /* Extended attributes that mounts hide. */
@@ -48,6 +49,11 @@ static inline bool key_is_soft_deleted(struct span key, uint32_t mode)
 {
     return (mode & MODE_SOFT_DELETED) != 0 && key_is_marker(key);
 }
+
+/* True if the attribute is part of a directory's rights, as its ACLs are. */
+bool marker_attr_is_right(enum attr_kind kind, struct span name);
+/* Appends those of attrs that are. */
+void marker_add_rights(struct buf *out, struct span attrs);
 
 /* Returns the draft that soft-deletes the marker. It borrows attrs. */
 struct record marker_soft_deleted(const struct record *marker, struct span attrs);
