@@ -29,7 +29,7 @@ int database_is_other(struct known_keys *keys, struct span database, bool *out)
     unsigned flags = 0;
     int rc = known_keys_find(keys, database, &flags);
 
-    *out = (flags & KNOWN_EXISTS) && !(flags & KNOWN_RESTORED) &&
+    *out = (flags & KNOWN_EXISTS) && !(flags & (KNOWN_RESTORED | KNOWN_WAITS)) &&
            !known_keys_is_as_saved(keys, database);
     return rc;
 }
@@ -64,7 +64,7 @@ int database_find_log(struct known_keys *keys, struct span database, const char 
         buf_add_str(&log, suffixes[i]);
         rc = log.err < 0 || log.len > KEY_LEN_MAX ? log.err
                                                   : known_keys_find(keys, buf_span(&log), &flags);
-        if (rc == 0 && (flags & (KNOWN_EXISTS | KNOWN_RESTORED)) == KNOWN_EXISTS)
+        if (rc == 0 && (flags & (KNOWN_EXISTS | KNOWN_RESTORED | KNOWN_WAITS)) == KNOWN_EXISTS)
             rc = is_in_force(keys, buf_span(&log), &is_found);
         *out = is_found ? suffixes[i] : *out;
     }

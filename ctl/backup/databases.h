@@ -21,7 +21,7 @@ int database_is_other(struct known_keys *keys, struct span database, bool *out);
 
 /*
  * Sets *out to the suffix of a log beside this file that SQLite would apply, and that this run has
- * not stored; NULL: there is none. Blocks.
+ * nothing to replace with; NULL: there is none. Blocks.
  */
 int database_find_log(struct known_keys *keys, struct span database, const char **out);
 

@@ -18,7 +18,12 @@ int loader_new(struct load *load, struct loader **out); /* borrows *load, after 
 int loader_add(struct loader *l, const struct tar_member *m, struct value_source value);
 /* In place of loader_add(), for a member whose key the caller has found to exist. */
 int loader_skip(struct loader *l, const struct tar_member *m);
-/* Waits for the writes, and frees the loader. Returns their error, unless rc is one already. */
+/* Waits for the writes. Returns their error, unless rc is one already. */
 int loader_finish(struct loader *l, int rc);
+/*
+ * Comes after that and leftovers_finish(). Unless rc is an error, stores the databases whose logs
+ * were deleted, and refuses those whose logs stay (waiting.h). Frees the loader; accepts NULL.
+ */
+int loader_close(struct loader *l, int rc);
 
 #endif

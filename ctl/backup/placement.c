@@ -143,7 +143,15 @@ static int place_log(struct known_keys *keys, const struct load *load, const str
                    shown_len(database), database.data);
 }
 
-/* A log follows its database in a backup, so whether that has one is not known yet. */
+void placement_explain_log(struct span database, const char *suffix, struct err *why)
+{
+    err_set(why, 0,
+            "'%.*s%s' would stay, and be applied to the database; move that log away, or restore "
+            "their directory with --delete",
+            shown_len(database), database.data, suffix);
+}
+
+/* A log follows its database in a backup, so the loader has to find out whether that has one. */
 static int place_database(struct known_keys *keys, const struct load *load,
                           const struct tar_member *m, struct place *p)
 {
@@ -153,15 +161,14 @@ static int place_database(struct known_keys *keys, const struct load *load,
     if (rc < 0 || p->newer_log == NULL)
         return rc;
     if (reaches_logs && load->overwrite) {
-        p->newer_log = load->deletes ? NULL : p->newer_log;
+        if (load->deletes && load->mode != LOAD_STORE) /* it would not see the log go */
+            p->newer_log = NULL;
         return 0;
     }
     p->verdict = PLACE_REFUSED;
     p->splits_database = true;
-    return err_set(&p->why, 0,
-                   "'%.*s%s' would stay, and be applied to it; move that log away, or restore "
-                   "their directory with --delete",
-                   shown_len(m->key), m->key.data, p->newer_log);
+    placement_explain_log(m->key, p->newer_log, &p->why);
+    return 0;
 }
 
 int placement_find(struct known_keys *keys, const struct load *load, const struct tar_member *m,

@@ -19,18 +19,19 @@ enum place_verdict {
 
 struct place {
     enum place_verdict verdict;
-    bool splits_database; /* that is the reason for PLACE_REFUSED (databases.h) */
-    const char
-        *newer_log;      /* the suffix of a log beside the member, which the backup must replace */
-    bool may_replace;    /* the member's own key */
-    struct span new_dir; /* the outermost directory that the member creates; borrows its key */
-    struct buf obstacle; /* a key to be deleted first; the caller frees it */
+    bool splits_database;  /* that is the reason for PLACE_REFUSED (databases.h) */
+    const char *newer_log; /* the suffix of a log beside it, for which the member must wait */
+    bool may_replace;      /* the member's own key */
+    struct span new_dir;   /* the outermost directory that the member creates; borrows its key */
+    struct buf obstacle;   /* a key to be deleted first; the caller frees it */
     struct err why;
 };
 
 /* Fills in *out, which is {0} before, and changes nothing. */
 int placement_find(struct known_keys *keys, const struct load *load, const struct tar_member *m,
                    struct place *out);
+/* Says why a database is refused while its log with this suffix stays. */
+void placement_explain_log(struct span database, const char *suffix, struct err *why);
 /* Notes a member of the backup, whatever becomes of it. */
 int placement_note(struct known_keys *keys, const struct tar_member *m);
 /* Notes that the key of the member exists, and stays. */

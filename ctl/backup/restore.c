@@ -259,6 +259,15 @@ static bool is_in_doubt(const struct restore *r)
     return r->load.n_matches > 0 && r->coverage.doubt.msg[0] != '\0';
 }
 
+static int finish_leftovers(struct restore *r)
+{
+    int rc = coverage_end(&r->coverage, &r->leftovers);
+
+    if (rc < 0)
+        return rc;
+    return leftovers_finish(&r->leftovers, r->load.selection, !r->is_damaged && !is_in_doubt(r));
+}
+
 static int restore_archive(struct restore *r, const char *path, int fd)
 {
     struct pass pass = {restore_member, .names_damage = true, .names_gaps = true};
@@ -270,12 +279,9 @@ static int restore_archive(struct restore *r, const char *path, int fd)
         rc = loader_new(&r->load, &r->loader);
     if (rc == 0)
         rc = loader_finish(r->loader, each_member(r, fd, pass));
-    if (rc < 0 || r->load.n_matches == 0)
-        return rc;
-    rc = coverage_end(&r->coverage, &r->leftovers);
-    if (rc < 0)
-        return rc;
-    return leftovers_finish(&r->leftovers, r->load.selection, !r->is_damaged && !is_in_doubt(r));
+    if (rc == 0 && r->load.n_matches > 0)
+        rc = finish_leftovers(r);
+    return loader_close(r->loader, rc);
 }
 
 static int explain_no_match(const struct restore *r)

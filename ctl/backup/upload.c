@@ -25,27 +25,33 @@ struct staging {
     struct stage stages[N_STAGES];
 };
 
-static int add_staged(struct staging *s, uint64_t offset, const struct stage_result *res)
+static int add_staged(const struct upload *u, struct buf *extents, uint64_t offset,
+                      const struct stage_result *res)
 {
     if (res->err == 0)
-        return extents_add(s->extents, offset, pinned_ref(res->pinned));
-    *s->u->err = res->why;
+        return extents_add(extents, offset, pinned_ref(res->pinned));
+    *u->err = res->why;
     return res->err;
+}
+
+int upload_join(const struct upload *u, struct span key, uint64_t size, struct buf *extents)
+{
+    struct stage_args args = {.key = key, .patch = extents_patch(extents, size)};
+    struct stage_result res = {0};
+    int rc;
+
+    (void)cluster_stage(u->cluster, &args, NULL, &res);
+    extent_list_fini(extents);
+    rc = add_staged(u, extents, 0, &res);
+    stage_result_fini(&res);
+    return rc;
 }
 
 static int join_if_many(struct staging *s, uint64_t size)
 {
-    struct stage_args args = {.key = s->member->key, .patch = extents_patch(s->extents, size)};
-    struct stage_result res = {0};
-    int rc;
-
-    if (args.patch.n_extents < N_EXTENTS_MAX)
-        return 0;
-    (void)cluster_stage(s->u->cluster, &args, NULL, &res);
-    extent_list_fini(s->extents);
-    rc = add_staged(s, 0, &res);
-    stage_result_fini(&res);
-    return rc;
+    return extents_patch(s->extents, size).n_extents < N_EXTENTS_MAX
+               ? 0
+               : upload_join(s->u, s->member->key, size, s->extents);
 }
 
 /* Adds the oldest stage to the extents unless rc is an error already. Returns the new rc. */
@@ -54,7 +60,7 @@ static int finish_stage(struct staging *s, int rc)
     struct stage *stage = &s->stages[window_await(&s->window)];
 
     if (rc == 0)
-        rc = add_staged(s, stage->offset, &stage->res);
+        rc = add_staged(s->u, s->extents, stage->offset, &stage->res);
     pinned_unref(stage->part.source);
     stage_result_fini(&stage->res);
     return rc < 0 ? rc : join_if_many(s, stage->offset + stage->part.length);

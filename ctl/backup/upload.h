@@ -30,5 +30,7 @@ struct upload {
  * struct extent. The last part stays in memory. Blocks; 0 or -errno.
  */
 int upload_value(const struct upload *u, const struct tar_member *m, struct buf *extents);
+/* Replaces the parts of a value of this size by one that the replicas hold. Blocks; 0 or -errno. */
+int upload_join(const struct upload *u, struct span key, uint64_t size, struct buf *extents);
 
 #endif

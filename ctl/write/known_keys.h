@@ -20,6 +20,7 @@ enum known_flags {
     KNOWN_SHADOWED_SYMLINK = 1 << 7, /* ... and it is a symlink there */
     KNOWN_KEEPS_CHANGED = 1 << 8,    /* a file stays in the directory, although it differs ... */
     KNOWN_GETS_FILES = 1 << 9,       /* ... and another is restored there */
+    KNOWN_WAITS = 1 << 10,           /* this run has read the file, and may yet store it */
 };
 
 /* The caller sets the first three, which are borrowed, and zeroes the others. */

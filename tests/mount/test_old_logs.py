@@ -7,6 +7,7 @@ import sqlite3
 import pytest
 
 from features.moves import mover
+from features.offsite import put, stored
 from features.offsite_fixtures import empty_repository, one_node, own_repository  # noqa: F401
 from kvctl import kvctl
 from kvtest import soon
@@ -32,6 +33,10 @@ def saver(request, cluster, tmp_path):
 
 def has(cluster, key):
     return cluster.http("HEAD", f"/kv/{key}").status == 200
+
+
+def files(cluster):
+    return {name: data for name, data in stored(cluster, "app/").items() if name}
 
 
 def test_a_database_keeps_its_later_rows(cluster, mount, saver):
@@ -80,10 +85,72 @@ def test_replacing_a_database_takes_its_log_into_account(cluster, mount, tmp_pat
         kvctl(cluster, *restore, "--path=app/db", code=1)
         assert cluster.http("GET", "/kv/app/db").body == b"newer"
     assert b"app/db-wal" in kvctl(cluster, "restore", archive, "--overwrite", code=1).stderr
+    assert cluster.http("GET", "/kv/app/db").body == b"newer"
     kvctl(cluster, "backup", with_log := tmp_path / "b.tar")
     kvctl(cluster, "restore", with_log, "--overwrite")
     kvctl(cluster, "restore", archive, "--delete")
     assert not has(cluster, "app/db-wal")
+
+
+@pytest.fixture(params=["archive", "stream", "offsite"])
+def loader(request, cluster, tmp_path):
+    """Returns save(), and restore(*options), for the restores that read one member after another."""
+    if request.param == "offsite":
+        repository = request.getfixturevalue("repository")
+        return (lambda: repository.offsite(cluster, "run"),
+                lambda *options, code: kvctl(cluster, "offsite", "restore", *options, code=code,
+                                             env=repository.variables))
+    archive = tmp_path / "a.tar"
+
+    def restore(*options, code):
+        with archive.open("rb") as stream:
+            return kvctl(cluster, "restore", archive if request.param == "archive" else "-", *options, code=code,
+                         stdin=stream)
+
+    return lambda: kvctl(cluster, "backup", archive), restore
+
+
+@pytest.mark.parametrize("size", [100, 5 << 20])
+def test_overwriting_replaces_a_database_only_with_its_log(cluster, mount, loader, size):
+    save, restore = loader
+    whole, lacking = ["a", "a-shm", "a-wal", "a-1"], ["b", "b-shm"]
+
+    def fill(names):
+        values = {name: WAL_MAGIC + os.urandom(size if len(name) == 1 else 28) for name in names}
+        for name, value in values.items():
+            (mount.path / "app" / name).write_bytes(value)
+        return values
+
+    (mount.path / "app").mkdir()
+    old = fill(whole + lacking)
+    for name in "a", "b":
+        os.link(mount.path / "app" / name, mount.path / "app" / f"{name}-link")
+    save()
+    new = fill(whole + lacking + ["b-wal"])
+    for options in ["--dry-run"], []:
+        done = restore("--json", "--overwrite", "--path=app", *options, code=1)
+        assert b"refused 'app/b': 'app/b-wal' would stay" in done.stderr
+        assert json.loads(done.stdout)["refused"] == 3
+        assert json.loads(done.stdout)["bytes"] == sum(len(old[name]) for name in whole)
+    assert files(cluster) == new | {name: old[name] for name in whole} | {"a-link": old["a"], "b-link": new["b"]}
+    restore("--delete", "--path=app", "--dry-run", code=0)
+    restore("--delete", "--path=app", code=0)
+    assert files(cluster) == old | {"a-link": old["a"], "b-link": old["b"]}
+    soon(lambda: [(mount.path / "app" / name).stat().st_nlink for name in "ab"], [2, 2])
+
+
+@pytest.mark.parametrize("option", ["--overwrite", "--delete"])
+@pytest.mark.parametrize("fault", ["cut", "damaged"])
+def test_a_database_stays_if_its_saved_log_is_unreadable(cluster, tmp_path, option, fault):
+    log = WAL_MAGIC + os.urandom(5000)
+    put(cluster, {"app/db": b"old", "app/db-wal": log})
+    kvctl(cluster, "backup", archive := tmp_path / "a.tar")
+    before, _, after = archive.read_bytes().partition(log[-100:])
+    archive.write_bytes(before if fault == "cut" else before + bytes(100) + after)
+    put(cluster, {"app/db": b"newer", "app/db-wal": WAL_MAGIC + b"newer"})
+    with archive.open("rb") as stream:
+        kvctl(cluster, "restore", "-", option, code=1, stdin=stream)
+    assert files(cluster) == {"db": b"newer", "db-wal": WAL_MAGIC + b"newer"}
 
 
 def test_a_file_that_a_rename_is_about_to_take_is_missing(cluster, mount, saver):

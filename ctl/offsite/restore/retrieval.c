@@ -301,6 +301,7 @@ int retrieve_keys(const struct retrieval_args *args, struct load *load)
         rc = loader_finish(r.loader, import_all(&r));
     if (rc == 0)
         rc = finish_leftovers(&r);
+    rc = loader_close(r.loader, rc);
     item_free(r.next);
     restore_items_free(r.items);
     leftovers_fini(&r.leftovers);
