@@ -41,7 +41,6 @@ static int restore_name(struct rollback *r, const struct step *s)
     const struct name_pair *p = &s->pair;
     const struct record *saved = &p->saved->rec.rec;
     struct link_table *anchors = &r->compare->saved_files;
-    struct usage growth = usage_minus(s->after, s->before);
     uint64_t group = saved->links.group;
     struct key_change c = {p->difference == DIFF_MISSING ? CHANGE_CREATE : CHANGE_REPLACE,
                            p->name,
@@ -60,7 +59,7 @@ static int restore_name(struct rollback *r, const struct step *s)
         return rc;
     if (anchor.len > 0 && id_map_get(&r->overtaken, group) == 0) {
         c.link.from = anchor;
-        return tree_writer_add_planned(r->writer, &c, growth);
+        return tree_writer_add_planned(r->writer, &c, s->growth);
     }
     c.saved = p->saved;
     c.rec = *saved;
@@ -68,7 +67,7 @@ static int restore_name(struct rollback *r, const struct step *s)
     c.rec.expires_ns = differences_expiry(r->compare, saved);
     if (p->same_file || key_is_marker(p->name))
         c.kept_rdev = s->live_number;
-    rc = tree_writer_add_planned(r->writer, &c, growth);
+    rc = tree_writer_add_planned(r->writer, &c, s->growth);
     return rc == 0 && group != 0 ? link_table_add(anchors, group, p->name) : rc;
 }
 

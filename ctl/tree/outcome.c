@@ -24,6 +24,9 @@ static int print_text(const struct outcome *o, const struct progress *whole)
     if (o->n_uploads > 0)
         output_line("That includes %" PRIu64 " unfinished S3 upload%s.", o->n_uploads,
                     o->n_uploads == 1 ? "" : "s");
+    if (o->n_linked_bytes > 0)
+        output_line("Hard links outside the directory keep another %s.",
+                    quantity_size(o->n_linked_bytes).text);
     (void)fflush(stdout);
     buf_fini(&what);
     return rc;
@@ -50,6 +53,7 @@ int outcome_print(const struct ctl *ctl, const struct outcome *o, const struct p
     json_field_key(&j, "path", o->dir);
     progress_json(&whole, &j);
     add_count(&j, "uploads", o->n_uploads);
+    add_count(&j, "linked_bytes", o->n_linked_bytes);
     add_count(&j, "replaced", o->n_replaced);
     add_count(&j, "deleted", o->n_deleted);
     add_count(&j, "left", o->n_left);

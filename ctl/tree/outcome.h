@@ -12,6 +12,7 @@ struct outcome {
     struct usage size;
     bool applied;
     uint64_t n_uploads;             /* unfinished ones, which a removal aborts */
+    uint64_t n_linked_bytes;        /* that a removal leaves to hard links elsewhere */
     uint64_t n_replaced, n_deleted; /* in the target of a repeated copy */
     uint64_t n_left;                /* keys that stay against the plan */
 };

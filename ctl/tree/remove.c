@@ -76,12 +76,17 @@ static int make_plan(struct removal *r)
     return rc < 0 ? err_wrap(r->err, rc, "nothing was removed") : 0;
 }
 
+static uint64_t n_linked_bytes(const struct removal *r)
+{
+    return (uint64_t)tree_writer_usage_before(r->writer).bytes - tree_writer_n_freed(r->writer);
+}
+
 static int print_plan(const struct ctl *ctl, const struct removal *r, const char *verb)
 {
     struct outcome o = {verb, .dir = r->dir, .size = tree_writer_usage_before(r->writer),
-                        .n_uploads = r->uploads.n_uploads};
+                        .n_uploads = r->uploads.n_uploads, .n_linked_bytes = n_linked_bytes(r)};
 
-    o.size.bytes += (int64_t)r->uploads.n_bytes;
+    o.size.bytes = (int64_t)(tree_writer_n_freed(r->writer) + r->uploads.n_bytes);
     return outcome_print(ctl, &o, &r->progress);
 }
 
@@ -150,6 +155,7 @@ static int carry_out(const struct ctl *ctl, struct removal *r)
     done.size = (struct usage){(int64_t)(r->progress.n_bytes + aborted.n_bytes),
                                (int64_t)r->progress.n_keys};
     done.n_uploads = aborted.n_uploads;
+    done.n_linked_bytes = n_linked_bytes(r);
     done.n_left = r->n_left;
     rc = outcome_print(ctl, &done, &r->progress);
     return rc < 0 ? rc : check_gone(r);

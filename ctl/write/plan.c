@@ -23,7 +23,7 @@ static struct usage take_usage(struct cursor *c)
 {
     int64_t n_bytes = (int64_t)cursor_u64(c);
 
-    return (struct usage){n_bytes, cursor_u8(c)};
+    return (struct usage){n_bytes, (int8_t)cursor_u8(c)};
 }
 
 static void add_saved(struct buf *out, const struct cut_row *saved)
@@ -42,8 +42,8 @@ static void add_saved(struct buf *out, const struct cut_row *saved)
     buf_fini(&bytes);
 }
 
-static void encode(struct buf *out, const struct name_pair *p, struct usage before,
-                   struct usage after)
+static void encode(struct buf *out, const struct name_pair *p, struct usage growth,
+                   uint64_t n_freed)
 {
     const struct record *live = p->live != NULL ? &p->live->rec.rec : &(struct record){0};
     struct listed_state listed = {0};
@@ -62,8 +62,8 @@ static void encode(struct buf *out, const struct name_pair *p, struct usage befo
     buf_u64(out, live->rdev);
     buf_u64(out, listed.digest);
     buf_u8(out, listed.is_linked);
-    add_usage(out, before);
-    add_usage(out, after);
+    add_usage(out, growth);
+    buf_u64(out, n_freed);
     buf_u8(out, form);
     if (form == SAVED_WHOLE)
         add_saved(out, p->saved);
@@ -88,8 +88,8 @@ static int decode(struct cursor *c, struct step *s, struct cut_row *saved)
     s->live_number = cursor_u64(c);
     s->listed.digest = cursor_u64(c);
     s->listed.is_linked = cursor_u8(c);
-    s->before = take_usage(c);
-    s->after = take_usage(c);
+    s->growth = take_usage(c);
+    s->n_freed = cursor_u64(c);
     form = cursor_u8(c);
     s->pair.saved = form != SAVED_NONE ? saved : NULL;
     if (form == SAVED_BRIEF) {
@@ -129,10 +129,10 @@ static int spill(struct tree_plan *p)
     return rc;
 }
 
-int tree_plan_add(struct tree_plan *p, const struct name_pair *pair, struct usage before,
-                  struct usage after)
+int tree_plan_add(struct tree_plan *p, const struct name_pair *pair, struct usage growth,
+                  uint64_t n_freed)
 {
-    encode(&p->batch, pair, before, after);
+    encode(&p->batch, pair, growth, n_freed);
     return p->batch.err == 0 && p->batch.len >= BATCH_LEN ? spill(p) : p->batch.err;
 }
 

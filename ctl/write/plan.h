@@ -44,7 +44,8 @@ struct step {
     uint32_t live_mode;
     uint64_t live_number;
     struct listed_state listed; /* of the live key; {0}: there is none */
-    struct usage before, after; /* what the name counts for */
+    struct usage growth;        /* that the change brings */
+    uint64_t n_freed;           /* bytes that go with the live name */
 };
 
 /* {0} is empty. The fields are private. */
@@ -54,8 +55,8 @@ struct tree_plan {
     size_t earlier_len;
 };
 
-int tree_plan_add(struct tree_plan *p, const struct name_pair *pair, struct usage before,
-                  struct usage after);
+int tree_plan_add(struct tree_plan *p, const struct name_pair *pair, struct usage growth,
+                  uint64_t n_freed);
 
 struct plan_visitor {
     /* Gets the steps of a batch, before visit() gets the first of them. */

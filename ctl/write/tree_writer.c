@@ -38,7 +38,8 @@ struct tree_writer {
     struct tree_plan plan;
     struct forecast forecast;
     struct usage before, after;
-    struct link_table live_files, saved_files; /* linked files whose bytes were counted */
+    uint64_t n_freed;
+    struct id_map live_files, saved_files; /* see measure() */
 };
 
 /* --- the plan --------------------------------------------------------------------------------- */
@@ -48,18 +49,28 @@ int tree_writer_check_key(struct tree_writer *w, struct span key)
     return holders_check_key(&w->holders, key, w->err);
 }
 
-/* The bytes of a linked file count at its first name, which `counted` remembers. */
-static int measure(struct link_table *counted, struct span name, const struct cut_row *row,
-                   struct usage *out)
-{
-    uint64_t group = row != NULL ? row->rec.rec.links.group : 0;
+/* What a name counts for. */
+struct share {
+    struct usage usage; /* a linked file has its bytes at its first name, ... */
+    uint64_t n_freed;   /* ... but they go only with the last */
+};
 
-    *out = row != NULL ? usage_of(name, &row->rec.rec) : (struct usage){0};
+/* `names` has the number of each linked file's names so far. */
+static int measure(struct id_map *names, struct span name, const struct cut_row *row,
+                   struct share *out)
+{
+    uint64_t group = row != NULL ? row->rec.rec.links.group : 0, n;
+
+    out->usage = row != NULL ? usage_of(name, &row->rec.rec) : (struct usage){0};
+    out->n_freed = (uint64_t)out->usage.bytes;
     if (group == 0)
         return 0;
-    if (link_table_find(counted, group).len > 0)
-        out->bytes = 0;
-    return link_table_add(counted, group, name);
+    n = id_map_get(names, group) + 1;
+    if (n > 1)
+        out->usage.bytes = 0;
+    if (n != record_n_links(&row->rec.rec))
+        out->n_freed = 0;
+    return id_map_set(names, group, n);
 }
 
 static int note_directories(struct tree_writer *w, const struct name_pair *p)
@@ -77,7 +88,7 @@ static int note_directories(struct tree_writer *w, const struct name_pair *p)
 int tree_writer_plan(struct tree_writer *w, const struct name_pair *p)
 {
     bool is_change = difference_is_change(p->difference);
-    struct usage before = {0}, after = {0};
+    struct share before = {0}, after = {0};
     int rc = is_change ? tree_writer_check_key(w, p->name) : 0;
 
     if (rc < 0)
@@ -90,11 +101,12 @@ int tree_writer_plan(struct tree_writer *w, const struct name_pair *p)
         rc = measure(&w->live_files, p->name, p->live, &before);
     if (rc == 0 && (is_change || p->difference == DIFF_NONE))
         rc = measure(&w->saved_files, p->name, p->saved, &after);
-    w->before = usage_plus(w->before, before);
-    w->after = usage_plus(w->after, after);
-    forecast_add(&w->forecast, p->name, usage_minus(after, before));
+    w->before = usage_plus(w->before, before.usage);
+    w->after = usage_plus(w->after, after.usage);
+    w->n_freed += before.n_freed;
+    forecast_add(&w->forecast, p->name, usage_minus(after.usage, before.usage));
     if (rc == 0)
-        rc = tree_plan_add(&w->plan, p, before, after);
+        rc = tree_plan_add(&w->plan, p, usage_minus(after.usage, before.usage), before.n_freed);
     if (rc < 0)
         return err_set(w->err, rc, "cannot keep the plan in %s: %s; TMPDIR names another place",
                        spool_get_dir(), strerror(-rc));
@@ -109,6 +121,11 @@ struct usage tree_writer_usage_before(const struct tree_writer *w)
 struct usage tree_writer_usage_after(const struct tree_writer *w)
 {
     return w->after;
+}
+
+uint64_t tree_writer_n_freed(const struct tree_writer *w)
+{
+    return w->n_freed;
 }
 
 int tree_writer_check_room(const struct tree_writer *w)
@@ -314,9 +331,8 @@ int tree_writer_add_imported(struct tree_writer *w, const struct key_change *c, 
 int tree_writer_delete(struct tree_writer *w, const struct step *s, change_end_fn *on_deleted,
                        void *ctx)
 {
-    const struct key_change c = {CHANGE_DELETE,       s->pair.name,
-                                 .listed = s->listed, .on_end = on_deleted,
-                                 .ctx = ctx,          .n_bytes = (uint64_t)s->before.bytes};
+    const struct key_change c = {CHANGE_DELETE,        s->pair.name, .listed = s->listed,
+                                 .on_end = on_deleted, .ctx = ctx,   .n_bytes = s->n_freed};
 
     return add(w, &c,
                key_is_soft_deleted(c.key, s->live_mode) ? REMOVAL_SOFT_DELETED : REMOVAL_LIVE);
@@ -433,7 +449,7 @@ void tree_writer_free(struct tree_writer *w)
     holders_forget(&w->holders);
     tree_plan_fini(&w->plan);
     forecast_fini(&w->forecast);
-    link_table_fini(&w->live_files);
-    link_table_fini(&w->saved_files);
+    id_map_fini(&w->live_files);
+    id_map_fini(&w->saved_files);
     free(w);
 }

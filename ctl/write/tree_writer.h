@@ -43,6 +43,8 @@ int tree_writer_plan(struct tree_writer *w, const struct name_pair *p);
 /* Returns what the planned names count for, before the plan or after it. */
 struct usage tree_writer_usage_before(const struct tree_writer *w);
 struct usage tree_writer_usage_after(const struct tree_writer *w);
+/* Returns those bytes before the plan whose files have no other names than the planned ones. */
+uint64_t tree_writer_n_freed(const struct tree_writer *w);
 int tree_writer_check_room(
     const struct tree_writer *w); /* -EDQUOT: the result would exceed a quota */
 /* True if the plan creates or deletes a name that the directory's times tell of. */

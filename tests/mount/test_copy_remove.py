@@ -218,6 +218,18 @@ def test_remove_deletes_a_tree_and_nothing_beside_it(cluster, mount):
     soon(lambda: (os.listdir(mount.path), (mount.path / "d-link").stat().st_nlink), (["d-link"], 1))
 
 
+def test_remove_counts_a_linked_file_only_with_its_last_name(cluster, mount):
+    (mount.path / "d").mkdir()
+    for size, names in {1: ["d/plain"], 20: ["d/a", "d/b"], 300: ["d/c", "d/e", "out"], 4000: ["home", "d/f"]}.items():
+        (mount.path / names[0]).write_bytes(b"x" * size)
+        for name in names[1:]:
+            os.link(mount.path / names[0], mount.path / name)
+    assert b"keep another 4.2 KiB" in kvctl(cluster, "remove", "d", "--dry-run").stdout
+    for option in "--dry-run", "--yes":
+        done = run(cluster, "remove", "d", option)
+        assert (done["keys"], done["bytes"], done["linked_bytes"]) == (7, 21, 4300)
+
+
 def test_remove_spares_what_is_written_after_its_count(cluster, mount):
     for name in "changed", "created", "quiet":
         (mount.path / "d" / name).mkdir(0o700, parents=True)
