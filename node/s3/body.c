@@ -8,6 +8,7 @@
 #include "node/routes/key_moves.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/core/operation.h"
+#include "node/s3/core/store.h"
 #include "node/s3/ops/operations.h"
 #include "node/s3/protocol/xml_read.h"
 
@@ -18,10 +19,19 @@ static bool check_length(struct s3_request *rq, uint64_t length)
 {
     enum s3_body body = rq->op->body;
     uint64_t max = body == BODY_NONE ? UNWANTED_LEN_MAX : XML_LEN_MAX;
+    int err = 0;
 
-    if (body == BODY_DATA)
+    if (length == CONTENT_LENGTH_UNKNOWN)
+        return true;
+    if (body == BODY_DATA) {
         max = cluster_value_size_max(rq->service->cluster);
-    if (length <= max || length == CONTENT_LENGTH_UNKNOWN)
+        err = store_check_size(rq, length);
+    }
+    if (err < 0) {
+        s3_fail_errno(rq, err, NULL);
+        return false;
+    }
+    if (length <= max)
         return true;
     s3_fail(rq, body == BODY_DATA ? S3_ENTITY_TOO_LARGE : S3_MAX_MESSAGE_LENGTH_EXCEEDED,
             "the body may have at most %" PRIu64 " bytes", max);

@@ -198,3 +198,26 @@ def test_only_the_first_new_key_in_a_directory_pays_for_the_search(make_cluster)
                                  ("top", "a/b/1", "a/b/2", "marked/1", "marked/2"))
     # A marker and a name for each level, and beside the first name the markers above it; or just the marker.
     assert [cost - first for cost in costs] == [5, 0, 1, 0]
+
+
+def test_s3_stores_no_data_in_a_directory(make_cluster):
+    cluster = make_cluster(SecuredS3)
+    s3 = cluster.s3(cluster.credentials("writer"))
+    assert s3.put("box").status == 200
+    s3.store("box/file", b"data")
+    s3.store("box/empty")
+    upload = s3.begin_upload("box/dir/")
+    for answer in (s3.put("box/dir/", b"data"), s3.put_chunks("box/dir/", [b"da", b"ta"]),
+                   s3.post("box", {"key": "dir/", **s3.signed_form([{"bucket": "box"}, {"key": "dir/"}])}),
+                   s3.copy("box/file", "box/dir/"),
+                   s3.put("box/dir/", b"data", uploadId=upload, partNumber=1),
+                   s3.copy("box/file", "box/dir/", uploadId=upload, partNumber=1)):
+        fails(answer, 400, "InvalidArgument")
+        assert b"is a directory" in answer.body
+    assert s3.keys("box") == ["empty", "file"]
+    part = s3.put("box/dir/", uploadId=upload, partNumber=1)
+    assert s3.complete("box/dir/", upload, {1: part.headers["ETag"]}).status == 200
+    s3.store("box/put/")
+    assert s3.put_chunks("box/chunked/", []).status == 200
+    assert s3.copy("box/put/", "box/copied/").status == 200
+    assert s3.keys("box") == ["chunked/", "copied/", "dir/", "empty", "file", "put/"]

@@ -6,6 +6,8 @@
 
 /* Takes the object's conditions and metadata from the headers. */
 enum s3_code store_take_headers(struct s3_request *rq, struct err *why);
+/* -EISDIR: the request's key is a directory, whose value no mount would show. */
+int store_check_size(const struct s3_request *rq, uint64_t size);
 /* Takes its value and integrity attribute from the body. */
 void store_take_body(struct s3_request *rq);
 /*

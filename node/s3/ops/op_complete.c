@@ -178,7 +178,10 @@ static enum s3_code check_size(const struct s3_request *rq, uint64_t size, struc
 {
     struct span text = fields_span(&rq->headers, "x-amz-mp-object-size");
     uint64_t promised, max = cluster_value_size_max(rq->service->cluster);
+    int err = store_check_size(rq, size); /* Only for 0.11.0: its nodes accept such parts. */
 
+    if (err < 0)
+        return s3_code_of_errno(err, why);
     if (text.len > 0 && (!text_number(text, UINT64_MAX, &promised) || promised != size))
         return err_set(why, S3_INVALID_REQUEST,
                        "x-amz-mp-object-size differs from the parts' %" PRIu64 " bytes", size);
@@ -338,7 +341,7 @@ static void check_object(struct s3_request *rq)
 static void check_parts(struct s3_request *rq)
 {
     struct s3_object *o = &rq->object;
-    struct err why;
+    struct err why = {0};
     enum s3_code code = make_patch(rq->state, &o->patch, &why);
 
     take_sources(rq->state, &o->ceilings);

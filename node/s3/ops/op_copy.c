@@ -43,6 +43,8 @@ static int edit(void *ctx, const struct record *source, const struct record *tar
     struct s3_object *o = &rq->object;
     int err = source_check(&c->source, source);
 
+    if (err == 0 && source != target)
+        err = store_check_size(rq, source->size);
     if (err < 0)
         return err;
     if (c->checksum == ALGORITHM_NONE)

@@ -77,6 +77,8 @@ static void take_range(struct s3_request *rq)
     struct extent *e = &c->extent;
     int err = source_check(&c->source, rec);
 
+    if (err == 0) /* no range is empty */
+        err = store_check_size(rq, rec->size);
     if (err < 0) {
         s3_fail_errno(rq, err, NULL);
     } else if (c->range.kind != RANGE_NONE && c->range.last >= rec->size) {

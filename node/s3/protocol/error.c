@@ -84,6 +84,10 @@ enum s3_code s3_code_of_errno(int err, struct err *why)
         return S3_KEY_TOO_LONG;
     case EFBIG:
         return S3_ENTITY_TOO_LARGE;
+    case EISDIR:
+        return err_set(why, S3_INVALID_ARGUMENT,
+                       "a key that ends in / is a directory, and holds no data: add the file's "
+                       "name to it");
     case ENOSPC:
         return S3_INSUFFICIENT_STORAGE;
     case EDQUOT:
