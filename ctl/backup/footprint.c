@@ -16,15 +16,17 @@ void footprint_add(struct footprint *f, const struct record *rec)
             (rec->size - block_hole_len(rec->root, rec->size)) / max_u64(record_n_links(rec), 1);
 }
 
-/* A node that is not up counts as the fullest one. Returns 0 if none is. */
+/* Before compression. A node that is not up counts as the fullest one. Returns 0 if none is. */
 static uint64_t stored_per_replica(const struct survey *s)
 {
     uint64_t total = 0, fullest = 0, n_unknown = 0;
 
     for (unsigned i = 0; i < s->layout->n_nodes; i++) {
         if (s->reports[i].state == STATE_UP) {
-            total += s->reports[i].bytes;
-            fullest = max_u64(fullest, s->reports[i].bytes);
+            uint64_t plain = s->reports[i].bytes + s->reports[i].saved_bytes;
+
+            total += plain;
+            fullest = max_u64(fullest, plain);
         } else if (layout_has_keys(s->layout, i)) {
             n_unknown++;
         }
@@ -43,6 +45,7 @@ void footprint_warn(const struct footprint *f, struct ctl *ctl)
     survey_fini(&survey);
     if (stored > 0 && f->n_bytes > stored + max_u64(stored / 2, EXCESS_MIN))
         output_warn("restoring this backup needs at least %s for each replica, but the cluster "
-                    "uses only %s, because copies of a file share blocks; plan for larger disks",
+                    "uses only %s, because copies of a file share blocks; plan for larger disks "
+                    "(both sizes are before compression)",
                     quantity_size(f->n_bytes).text, quantity_size(stored).text);
 }

@@ -3,7 +3,8 @@ import pytest
 
 from clusters import elastic
 from clusters.tight import DISK_MIB, TightCluster, half_shrinking
-from features.compression import MIB, saved
+from features.compression import MIB, saved, text, wait_compressed
+from kvctl import kvctl
 from kvtest import wait_until
 
 pytestmark = pytest.mark.root
@@ -39,6 +40,16 @@ def test_a_node_that_does_not_compress_is_planned_with_plain_sizes(cluster):
     wait_until(lambda: elastic.status(cluster, 4), 30, "node-4 responds")
     cluster.fill(4, leaving=150 * MIB)
     assert "would not fit" in elastic.refusal(cluster, "node", "add", "--yes", f"node-4={elastic.address(cluster, 4)}")
+
+
+def test_a_backup_does_not_take_compression_for_shared_blocks(make_cluster, tmp_path):
+    cluster = make_cluster()
+    assert cluster.http("PUT", "/kv/logs/a", text(48 * MIB)).status == 201
+    wait_compressed(cluster, 48 * MIB)
+    assert b"share blocks" not in kvctl(cluster, "backup", tmp_path / "a.tar").stderr
+    for copy in "one", "two":
+        kvctl(cluster, "copy", "logs", copy)
+    assert b"share blocks" in kvctl(cluster, "backup", tmp_path / "a.tar").stderr
 
 
 def test_damaged_blocks_are_replaced_by_compressed_ones(cluster):
