@@ -56,7 +56,7 @@ def frozen(cluster, *args, once):
 
 def frozen_copy(cluster):
     return frozen(cluster, "copy", "src", "dst",
-                  once=lambda: cluster.http("HEAD", "/kv/dst/d00/sub/0001").status == 200)
+                  once=lambda: all(cluster.http("HEAD", f"/kv/dst/d00/sub/000{i}").status == 200 for i in (0, 1)))
 
 
 # --- copy ---
@@ -134,7 +134,7 @@ def test_an_interrupted_copy_looks_unfinished_and_can_be_repeated(cluster, mount
     cluster.http("PUT", "/kv/src/d00/sub/0001", b"new")
     cluster.http("PUT", "/kv/dst/upload", b"new")
     planned = run(cluster, "copy", "src", "dst", "--dry-run")
-    assert (planned["replaced"], planned["deleted"]) == (1, 1 + ("dst/d00/sub/0000" in keys_of(cluster, "dst/d00/")))
+    assert (planned["replaced"], planned["deleted"]) == (1, 2)
     asked = kvctl(cluster, "copy", "src", "dst", code=2, stdin=subprocess.DEVNULL)
     assert b"    dst/upload\n" in asked.stdout and b"--yes" in asked.stderr and keys_of(cluster, "dst/u")
     kvctl(cluster, "copy", "src", "dst", "--yes")
