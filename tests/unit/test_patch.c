@@ -287,25 +287,31 @@ static void on_fetched(void *arg, struct fetch_result *res)
     f->err = res->err;
 }
 
-static void a_read_tells_damaged_blocks_from_those_that_are_gone(void **state)
+/* Damages a node's copy of the last data block of the value. */
+static void damage_block(struct fixture *f, unsigned node)
 {
-    struct fixture *f = *state;
-    struct fetch_args args = {.length = MIB};
+    struct store *store = sim_disk_inside(f->sim->nodes[node].disk);
     struct block bad = {.bytes = span_str("rotten")};
     struct buf refs = {0};
 
-    put(f, MIB);
-    args.from = f->pinned;
-    (void)sim_tree_collect(sim_disk_inside(f->sim->nodes[0].disk), f->rec.root, &refs);
+    assert_true(sim_tree_collect(store, f->rec.root, &refs));
     for (size_t at = 0; at < refs.len; at += sizeof(bad.ref))
         if (((const struct block_ref *)(refs.data + at))->level == 0)
             memcpy(&bad.ref, refs.data + at, sizeof(bad.ref));
     buf_fini(&refs);
-    for (unsigned i = 0; i < 3; i++) {
-        struct store *store = sim_disk_inside(f->sim->nodes[i].disk);
+    assert_int_equal(store->ops->blocks_put(store, &bad, 1, true), 0);
+}
 
-        assert_int_equal(store->ops->blocks_put(store, &bad, 1, true), 0);
-    }
+static void a_read_tells_damaged_blocks_from_those_that_are_gone(void **state)
+{
+    struct fixture *f = *state;
+    struct fetch_args args = {.length = MIB};
+
+    put(f, MIB);
+    sim_run(f->sim, SECOND_US);
+    args.from = f->pinned;
+    for (unsigned i = 0; i < 3; i++)
+        damage_block(f, i);
     assert_int_equal(await(f, client_fetch(f->client, &args, on_fetched, f)), -EBADMSG);
 
     stage(f, MIB);
@@ -313,6 +319,40 @@ static void a_read_tells_damaged_blocks_from_those_that_are_gone(void **state)
     client_stop_background(f->client);
     collect_for(f, 200);
     assert_int_equal(await(f, client_fetch(f->client, &args, on_fetched, f)), -ESTALE);
+}
+
+/* Reads a replaced value. The first nodes still have it, damaged, and the others have freed it. */
+static int fetch_leftovers(struct fixture *f, unsigned n_nodes, unsigned n_leftovers)
+{
+    struct fetch_args args = {.length = MIB};
+    int err;
+
+    sim_free(f->sim);
+    f->sim = sim_new_steady(n_nodes);
+    f->client = f->sim->clients[0]->client;
+    put(f, MIB);
+    sim_run(f->sim, SECOND_US);
+    args.from = pinned_ref(f->pinned);
+    for (unsigned i = 0; i < n_leftovers; i++)
+        damage_block(f, i);
+    put(f, 1);
+    sim_run(f->sim, SECOND_US);
+    client_stop_background(f->client);
+    for (unsigned step = 0; step < 2000; step++) {
+        sim_run(f->sim, SECOND_US / 10);
+        for (unsigned i = n_leftovers; i < n_nodes; i++)
+            (void)replica_collect(f->sim->nodes[i].replica, &(struct bg_step){0});
+    }
+    err = await(f, client_fetch(f->client, &args, on_fetched, f));
+    pinned_unref(args.from);
+    return err;
+}
+
+static void a_value_that_only_a_minority_has_is_gone_even_if_that_is_damaged(void **state)
+{
+    assert_int_equal(fetch_leftovers(*state, 3, 1), -ESTALE);
+    assert_int_equal(fetch_leftovers(*state, 2, 1), -ESTALE);
+    assert_int_equal(fetch_leftovers(*state, 3, 2), -EBADMSG); /* these may be a current value's */
 }
 
 /* Either way, no replica has to ask for a block, which would take a second ACCEPT. */
@@ -590,6 +630,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(only_a_value_over_64_kib_is_a_tree, setup, teardown),
         cmocka_unit_test_setup_teardown(a_read_tells_damaged_blocks_from_those_that_are_gone, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(
+            a_value_that_only_a_minority_has_is_gone_even_if_that_is_damaged, setup, teardown),
         cmocka_unit_test_setup_teardown(blocks_travel_with_the_accept_or_are_staged_ahead, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_refused_try_is_not_staged_again, setup, teardown),

@@ -43,6 +43,16 @@ static bool has_majority(const struct ring *ring, struct span key, const struct 
     return n >= ring_majority(ring);
 }
 
+static bool leaves_majority(const struct ring *ring, unsigned n_without)
+{
+    return ring != NULL && n_without + ring_majority(ring) <= ring_n_replicas(ring);
+}
+
+bool placement_may_be_chosen(const struct layout *l, struct headcount without)
+{
+    return leaves_majority(l->ring, without.ring) || leaves_majority(l->next, without.next);
+}
+
 bool placement_has_quorum(const struct layout *l, struct span key, const struct health *h,
                           bool (*test)(const struct health *h, unsigned node))
 {

@@ -20,6 +20,8 @@ struct headcount placement_quorum(const struct layout *l, struct span key);
  */
 bool placement_is_settled(const struct layout *l, struct span key, struct headcount holders,
                           struct ballot version);
+/* True if a majority of either ring may hold a value, although these replicas lack it. */
+bool placement_may_be_chosen(const struct layout *l, struct headcount without);
 /* True if the key's replicas that pass the test are a quorum. */
 bool placement_has_quorum(const struct layout *l, struct span key, const struct health *h,
                           bool (*test)(const struct health *h, unsigned node));
