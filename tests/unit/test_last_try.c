@@ -282,6 +282,56 @@ static void one_full_replica_does_not_take_that_time_away(void **state)
     assert_four_timeouts_on_a_full_link(f);
 }
 
+static uint64_t n_crossed;
+
+static uint64_t poll_crossed(struct call *call)
+{
+    (void)call;
+    return n_crossed;
+}
+
+static void ignore_read(void *arg, struct read_result *res)
+{
+    (void)arg, (void)res;
+}
+
+/*
+ * Returns after how many timeouts a read fails whose nodes answer only probes. Late in the first,
+ * so many polls find that more of another read's response has arrived.
+ */
+static uint64_t count_timeouts_beside_a_response(struct fixture *f, unsigned n_polls)
+{
+    static const struct transport_ops ops = {.poll = poll_crossed};
+    static struct transport carrier = {.ops = &ops};
+    struct read_args other = {.key = span_str("other"), .want_value = true, .length = READ_ALL};
+    unsigned first;
+
+    assert_non_null(client_read(f->h.client, &(struct read_args){.key = KEY}, on_read, f));
+    hand_run_until(&f->h, HAND_START_US + 750ULL * TIMEOUT_MS);
+    first = f->h.n_calls;
+    assert_non_null(client_read(f->h.client, &other, ignore_read, NULL));
+    f->h.calls[first]->carrier = &carrier;
+    n_crossed = 0;
+    for (unsigned i = 0; f->err == 0; i++) {
+        for (unsigned node = 0; node < 3; node++)
+            health_answered(f->h.health, node, f->h.now_us, 1000, false, 1, 5);
+        n_crossed += i < n_polls ? 100 : 0;
+        hand_run_until(&f->h, f->h.now_us + 10000);
+    }
+    assert_int_equal(f->err, -EHOSTDOWN);
+    return (f->h.now_us - HAND_START_US) / (1000ULL * TIMEOUT_MS);
+}
+
+static void a_response_that_one_poll_meets_half_read_prolongs_no_other_call(void **state)
+{
+    assert_int_equal(count_timeouts_beside_a_response(*state, 1), 1);
+}
+
+static void a_response_that_goes_on_arriving_prolongs_other_calls(void **state)
+{
+    assert_int_equal(count_timeouts_beside_a_response(*state, 2), 2);
+}
+
 static int setup_five_nodes(void **state)
 {
     return hand_setup(state, sizeof(struct fixture), 5, 3, TIMEOUT_MS);
@@ -335,6 +385,8 @@ int main(void)
         TEST(a_late_listing_of_a_lookup_shares_that_time),
         TEST(a_late_fetch_of_a_write_shares_that_time),
         TEST(one_full_replica_does_not_take_that_time_away),
+        TEST(a_response_that_one_poll_meets_half_read_prolongs_no_other_call),
+        TEST(a_response_that_goes_on_arriving_prolongs_other_calls),
     };
 
     return cmocka_run_group_tests_name("last_try", tests, NULL, NULL);
