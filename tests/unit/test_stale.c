@@ -366,6 +366,30 @@ static void a_lookup_during_a_rename_does_not_end_the_moved_name(void **state)
     mounted_close(m, reader);
 }
 
+/* The rename moves the entry of a proxy, so the second try's lookup still counts for d/f. */
+static void a_rename_by_its_new_name_does_not_cost_a_moved_file_a_second_try(void **state)
+{
+    struct world *w = *state;
+    struct mounted *m = &w->a;
+    uint64_t id = cached_file(w, "d/f");
+    struct caller who = refused_thread(w, getpid()), other = m->root;
+    struct handle *reader;
+    struct fs_entry e;
+
+    other.pid = 7;
+    assert_int_equal(fs_open(m->fs, &m->root, id, O_RDONLY, &reader), 0);
+    kernel_refuse_key(fs_inodes(m->fs), span_str("d/f"), who.pid); /* so f is contended */
+    assert_int_equal(fs_lookup(m->fs, request(&who, CALL_LOOKUP), dir, "f", &e), 0);
+    assert_int_equal(e.name_s, 0);
+    testbed_rename(w->bed, "d/f", "d/g");
+    assert_int_equal(fs_lookup(m->fs, request(&m->root, CALL_LOOKUP), dir, "g", &e), 0);
+    assert_int_not_equal(e.id, id);
+    assert_int_equal(fs_rename(m->fs, request(&m->root, CALL_RENAME), dir, "g", dir, "h", 0), 0);
+    assert_int_equal(try_open(m, &who, id), 0);
+    assert_int_equal(try_open(m, &other, id), -ESTALE);
+    mounted_close(m, reader);
+}
+
 /* ESTALE for a revalidation ends no walk, and an unknown thread has no evidence of its own. */
 static void a_walk_through_a_moved_directory_is_refused_after_its_revalidation_too(void **state)
 {
@@ -525,6 +549,7 @@ int main(void)
         TEST(a_recent_refusal_grants_no_rights),
         TEST(an_upload_under_an_unknown_reader_revokes_the_name),
         TEST(a_lookup_during_a_rename_does_not_end_the_moved_name),
+        TEST(a_rename_by_its_new_name_does_not_cost_a_moved_file_a_second_try),
         TEST(an_open_that_an_upload_has_overtaken_shares_the_old_version),
     };
 
