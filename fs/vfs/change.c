@@ -88,8 +88,10 @@ static int change_marker(struct changing *c, struct caller *who, struct write_ar
     struct fs *fs = c->fs;
     struct cache_mark mark = cache_mark(fs->inodes, args->key, args->key);
     struct write_result res = {0};
-    int err = key_is_marker(args->key) ? core_write(fs, who, args, &res) : -EOPNOTSUPP;
+    int err;
 
+    args->exempt = true; /* the directory exists already, even if it has no marker yet */
+    err = key_is_marker(args->key) ? core_write(fs, who, args, &res) : -EOPNOTSUPP;
     if (err == 0)
         dir_stored(fs, c->in, args->key, &res, &mark);
     if (err == 0 && res.rec_is == WRITE_AS_DRAFTED)

@@ -122,7 +122,7 @@ def at_the_limit(t):
             f.truncate(1 << 30)
         soon(lambda: du(c, "team")["team/"], (12 * MIB + 5, 8))
     http("PUT", "team/implied/one", b"")
-    http("PUT", "team/implied/two", b"")
+    http("PUT", "team/implied/deep/two", b"")
     fill_up("team/")
     with t.claim("a refused overwrite leaves the old value"):
         eq(http("PUT", "team/dir/small", b"longer").status, 507)
@@ -163,6 +163,7 @@ def at_the_limit(t):
         os.rename(team / "linked", team / "dir/linked")
         os.rename(team / "dir", team / "moved")
         os.chmod(team / "whole-3", 0o600)
+        os.utime(team / "implied/deep")  # which stores its marker
         eq(((team / "whole-3").read_bytes(), (team / "moved/linked").read_bytes()), (PIECE * 9, PIECE))
         for name in "whole-3", "sparse":
             os.truncate(team / name, 1000)
