@@ -906,7 +906,7 @@ static void a_key_keeps_its_last_16_forwards(void **state)
     assert_keeps_16_forwards("directory/");
 }
 
-/* Returns a tree whose mover has died with its target reserved, and in which a key has appeared there. */
+/* Returns a tree whose mover has died with its target reserved, where a key has then appeared. */
 static struct sim_client *plant_conflict(const char *taken)
 {
     static unsigned n_requests = 1; /* the same for each call, so it is searched once */
@@ -1009,7 +1009,7 @@ static void sweep_withdrawals(uint64_t pause_us)
     }
 }
 
-static void keys_that_stay_keep_their_rights_if_the_mover_dies_or_stalls_at_any_step(void **state)
+static void keys_that_stay_keep_their_rights_wherever_the_mover_dies_or_stalls(void **state)
 {
     (void)state;
     sweep_withdrawals(0);
@@ -1029,7 +1029,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_key_keeps_its_last_16_forwards),
         cmocka_unit_test(a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated),
         cmocka_unit_test(a_directory_whose_new_name_is_taken_keeps_its_keys),
-        cmocka_unit_test(keys_that_stay_keep_their_rights_if_the_mover_dies_or_stalls_at_any_step),
+        cmocka_unit_test(keys_that_stay_keep_their_rights_wherever_the_mover_dies_or_stalls),
         cmocka_unit_test(after_a_kill_at_any_step_either_name_leads_to_the_old_tree_or_the_new),
         cmocka_unit_test(after_a_kill_at_any_step_a_reader_never_gets_a_target_without_a_number),
         cmocka_unit_test(after_a_kill_at_any_step_an_exchange_has_lost_neither_directory),

@@ -56,7 +56,7 @@ struct op *place_stand_ins(struct client *c, const struct move_args *args, uint6
                            op_done_fn *done, void *arg);
 /* Returns the inode number that this claim gives to the stand-in at a key. */
 uint64_t stand_in_number(uint64_t claim_id, struct span key);
-/* True if the marker `source` says nothing that the marker `target` does not, so that they merge. */
+/* True if the marker `source` has only the rights of the marker `target`, so that they merge. */
 bool is_stand_in_for(const struct record *source, const struct record *target);
 
 /* Appends move_claim.successor. */
