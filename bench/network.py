@@ -21,7 +21,7 @@ PROBES = 100
 
 def start_machine(box: Sandbox, link: str, address: str, *command: object) -> Machine:
     """command: stays running in a new network namespace."""
-    os.environ["KVNODE_OPEN"] = "1"  # for the nodes that start later; 0.10.0 would refuse --open
+    os.environ["KVNODE_OPEN"] = "1"  # for the nodes that start later
     box.spawn(link, *command)
     namespace = Path(f"/proc/{box.daemons[link].pid}/ns/net")
     box.wait_for(f"the namespace of {link}", lambda: not namespace.samefile("/proc/self/ns/net"))

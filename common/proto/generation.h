@@ -7,7 +7,7 @@
  *
  *     bits 63-48  UPLOAD_TAG     bits 47-32  the count, never 0     bits 31-0  random, and odd
  *
- * Any other generation has the count 0. Listings carry generations, and 0.10.0 only compares them.
+ * Any other generation has the count 0. Listings carry generations.
  */
 #ifndef KVFS_COMMON_PROTO_GENERATION_H
 #define KVFS_COMMON_PROTO_GENERATION_H

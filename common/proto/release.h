@@ -1,7 +1,6 @@
 /*
  * release.h - the numbers of releases, and which of them work together. A node names its release in
- * HELLO. What serves only the previous release has a comment "Only for VERSION:", and goes when
- * RELEASE_PREVIOUS is raised.
+ * HELLO. CONTRIBUTING.md says how to mark the code that goes when RELEASE_PREVIOUS is raised.
  */
 #ifndef KVFS_COMMON_PROTO_RELEASE_H
 #define KVFS_COMMON_PROTO_RELEASE_H
@@ -11,8 +10,8 @@
 #define RELEASE(major, minor) ((major)*1000U + (minor))
 #define RELEASE_UNKNOWN 0U
 /* The release that this source is, or will become. It is raised before KVFS_VERSION. */
-#define RELEASE_THIS RELEASE(0, 11)
-#define RELEASE_PREVIOUS RELEASE(0, 10)
+#define RELEASE_THIS RELEASE(0, 12)
+#define RELEASE_PREVIOUS RELEASE(0, 11)
 
 /* Send a message only to a peer that is at least of the release that introduced it. */
 static inline bool release_is_at_least(unsigned peer, unsigned wanted)

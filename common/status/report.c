@@ -240,12 +240,6 @@ static void read_recovery(const json_t *repair, struct node_report *r)
         err_set(&r->why, 0, "%s; waiting: %s", r->why.msg, waits_for);
 }
 
-/* Only for 0.10.0: its new store also reports format 1, but recovers until it has a cluster id. */
-static bool has_old_format(const json_t *self)
-{
-    return self != NULL && number(self, "format") < FORMAT_NEWEST && !flag(self, "recovering");
-}
-
 static enum health_state read_status(const struct survey *s, unsigned node,
                                      struct report_reader reader, const json_t *status)
 {
@@ -258,7 +252,7 @@ static enum health_state read_status(const struct survey *s, unsigned node,
 
     if (json_object_get(status, "node") == NULL)
         return err_set(&r->why, STATE_MISCONFIGURED, "the server at this address is not a kvnode");
-    if (release_is_too_old(release_of_version(text(status, "version"))) || has_old_format(self))
+    if (release_is_too_old(release_of_version(text(status, "version"))))
         return err_set(&r->why, STATE_DOWN, "%s", transport_strerror(-EPROTONOSUPPORT));
     r->cluster = strtoull(text(status, "cluster_id"), NULL, 16);
     r->epoch = number(status, "epoch");

@@ -44,8 +44,6 @@ int members_get(struct members *m, unsigned node, const char *target, struct buf
     rc = ctl_request_node(m->ctl, ctl_address(m->ctl, m->layout, node), &request, body, &why);
     if (rc == -EACCES)
         return err_set(err, rc, "this needs an admin token: %s", why.msg);
-    if (rc == -ENOENT) /* Only for 0.10.0: it lacks the route. */
-        return members_drop(m, node, "its release is too old", err);
     return rc == 0 ? 1 : rc == -ENOMEM ? rc : members_drop(m, node, why.msg, err);
 }
 

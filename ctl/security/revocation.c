@@ -1,7 +1,7 @@
 /*
  * revocation.c - shows each node a token that nobody has. A node reads the table before it calls a
  * token unknown, so its 401 is the confirmation. With TOKEN_CONFIRM_QUERY it also waits until that
- * table would outlast a restart; 0.10.0 ignores the query, and stores the table just afterwards.
+ * table would outlast a restart.
  */
 #include "ctl/security/revocation.h"
 

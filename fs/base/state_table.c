@@ -338,7 +338,6 @@ int state_table_open(int fd, struct state_table **out, struct err *why)
 
     if (len < 0)
         return err_set(why, -EBADF, "cannot read the state table: %s", strerror(errno));
-    /* Only for 0.10.0: its header says 1 until it hands over, in the version announced here. */
     if (version == 0 || version > STATE_TABLE_VERSION)
         return err_set(why, -EPROTO, "the state table has version %u, and this program reads %u",
                        version, STATE_TABLE_VERSION);

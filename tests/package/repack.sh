@@ -23,8 +23,6 @@ ninja -C "$build" --quiet
 rm -rf build-debian
 ln -s "$build" build-debian
 printf '%s\n' kvfs kvfs-csi >debian/debhelper-build-stamp # dh then skips its own build
-# Only for 0.10.0, whose debian/rules does not tell dh_shlibdeps where Debian's libstdc++ is.
-grep -q override_dh_shlibdeps debian/rules || export LD_LIBRARY_PATH="/usr/lib/$HOSTTYPE-linux-gnu"
 DEB_BUILD_PROFILES="nocheck ${portable:+pkg.kvfs.portable}" DEB_BUILD_OPTIONS="nocheck nostrip" \
     DEB_RULES_REQUIRES_ROOT=no DPKG_DEB_COMPRESSOR_TYPE=none debian/rules binary
 cp ../*.deb "$out"

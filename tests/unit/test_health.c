@@ -410,13 +410,13 @@ static void no_answer_counts_while_the_last_hello_names_too_old_a_release(void *
     struct health *h = ((struct world *)*state)->h;
     const struct answer hello = {.cluster = 7}, other = {.kind = ANS_STATE, .cluster = 7};
 
-    assert_int_equal(note_hello(h, hello, KNOWN_DISK_ROOM, 1), -EPROTONOSUPPORT); /* 0.8.0 */
+    assert_int_equal(note_hello(h, hello, KNOWN_DISK_ROOM, 1), -EPROTONOSUPPORT); /* 0.10.0 */
     assert_int_equal(health_note_frame(h, 0, &other), -EPROTONOSUPPORT);
     assert_int_equal(note_hello(h, hello, KNOWN_RELEASE, RELEASE_PREVIOUS - 1), -EPROTONOSUPPORT);
     assert_int_equal(health_cluster(h), 0);
 
-    assert_int_equal(note_hello(h, hello, KNOWN_READ_TIME, 0), 0);
-    assert_int_equal(health_get(h, 0).release, RELEASE(0, 10));
+    assert_int_equal(note_hello(h, hello, KNOWN_RELEASE, RELEASE_PREVIOUS), 0);
+    assert_int_equal(health_get(h, 0).release, RELEASE_PREVIOUS);
     assert_int_equal(health_note_frame(h, 0, &other), 0);
     assert_int_equal(note_hello(h, hello, KNOWN_RELEASE, RELEASE_THIS + 1), 0);
     assert_true(release_is_at_least(health_get(h, 0).release, RELEASE_THIS));

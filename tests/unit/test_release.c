@@ -23,8 +23,8 @@ static bool is_too_old(const char *version)
 static void versions_are_compared_as_numbers(void **state)
 {
     (void)state;
-    assert_true(is_too_old("0.1.0") && is_too_old("0.8.0"));
-    assert_false(is_too_old("0.9.0") || is_too_old("0.10.0") || is_too_old(KVFS_VERSION));
+    assert_true(is_too_old("0.1.0") && is_too_old("0.9.0") && is_too_old("0.10.0"));
+    assert_false(is_too_old("0.11.0") || is_too_old(KVFS_VERSION));
     assert_true(release_is_at_least(release_of_version("1.0.0"), release_of_version("0.12.3")));
     assert_int_equal(release_of_version(""), RELEASE_UNKNOWN);
     assert_int_equal(release_of_version("0.x"), RELEASE_UNKNOWN);
@@ -54,9 +54,9 @@ static void an_old_mount_is_refused_before_its_hand_over(void **state)
     struct err why;
 
     (void)state;
-    assert_int_equal(reload_of("0.8.0", &why), -EPROTONOSUPPORT);
-    assert_non_null(strstr(why.msg, "kvfs 0.8.0, which is too old; unmount it"));
-    assert_int_equal(reload_of("0.10.0", &why), -ENOTTY);
+    assert_int_equal(reload_of("0.10.0", &why), -EPROTONOSUPPORT);
+    assert_non_null(strstr(why.msg, "kvfs 0.10.0, which is too old; unmount it"));
+    assert_int_equal(reload_of("0.11.0", &why), -ENOTTY);
 }
 
 int main(void)

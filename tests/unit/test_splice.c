@@ -22,22 +22,9 @@ struct fixture {
     size_t size;        /* that the next write stores of them */
     uint64_t n_served;  /* bytes of values in responses */
     unsigned n_full;    /* nodes below this number have no room for values */
-    bool is_downgraded; /* LAST knows no MSG_SPLICE */
     bool done;
     int err;
 };
-
-static int refuse_as_damaged(struct blob **out)
-{
-    struct buf head = {0};
-
-    answer_encode(&head, (struct span){0},
-                  &(struct answer){.kind = ANS_ERROR, .status = 400, .cluster = SIM_CLUSTER_ID});
-    *out = sim_blob_new(head.len);
-    memcpy((*out)->data, head.data, head.len);
-    buf_fini(&head);
-    return 0;
-}
 
 static int serve(struct sim_tap *tap, struct sim_node *n, const struct sim_client *from,
                  struct span request, struct blob **out)
@@ -49,8 +36,6 @@ static int serve(struct sim_tap *tap, struct sim_node *n, const struct sim_clien
     int err;
 
     assert_int_equal(message_decode(request, &m, &len), 0);
-    if (f->is_downgraded && n->index == LAST && (m.flags & MSG_SPLICE))
-        return refuse_as_damaged(out);
     if (n->index < f->n_full && m.record.size > 0 && !(m.flags & MSG_SAME_VALUE))
         return sim_answer_disk_full(out);
     err = sim_node_serve(n, from, request, out);
@@ -162,12 +147,6 @@ static struct fixture *fixture_new(unsigned n_nodes)
         f->bytes[i] = (uint8_t)(i % 251);
     assert_int_equal(store(f, "a", SIZE), 0);
     return f;
-}
-
-static int setup_strangers(void **state)
-{
-    *state = fixture_new(3);
-    return 0;
 }
 
 static int setup(void **state)
@@ -319,23 +298,6 @@ static void full_disks_refuse_a_splice_and_get_no_value_for_it(void **state)
     assert_all_have(f, "a", SIZE);
 }
 
-static void a_node_of_an_unknown_release_gets_no_splice(void **state)
-{
-    struct fixture *f = *state;
-
-    assert_int_equal(store(f, "a", SIZE + LINE), 0);
-    assert_sent(f, SIZE + LINE, SIZE + LINE);
-}
-
-static void a_node_that_was_downgraded_gets_the_value(void **state)
-{
-    struct fixture *f = *state;
-
-    f->is_downgraded = true;
-    assert_int_equal(store(f, "a", SIZE + LINE), 0);
-    assert_all_have(f, "a", SIZE + LINE);
-}
-
 #define TEST(name, setup) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -351,8 +313,6 @@ int main(void)
         TEST(a_quorum_may_include_the_replica_that_is_behind, setup),
         TEST(only_replicas_that_lack_the_source_get_a_renamed_value, setup_wide),
         TEST(full_disks_refuse_a_splice_and_get_no_value_for_it, setup),
-        TEST(a_node_of_an_unknown_release_gets_no_splice, setup_strangers),
-        TEST(a_node_that_was_downgraded_gets_the_value, setup),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

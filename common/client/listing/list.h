@@ -22,7 +22,7 @@ struct list_args {
     bool at_rest;              /* for cluster.h without a cache: use client_list_at_rest() */
     /* Asks only whether the prefix is a directory, even while its last file is being removed. */
     bool probes;
-    bool identifies_values; /* keys get entry_identify_value(), as far as the nodes support it */
+    bool identifies_values; /* keys get entry_identify_value() */
     bool accepts_cached;    /* a mount's key cache may answer, even without write-behind */
     /*
      * Takes the newest that the responding nodes have, be that one node. Names may be missing or

@@ -49,14 +49,6 @@ static bool is_confirmed(const struct list_op *l, const struct entry *e)
     return placement_is_settled(l->op.layout, e->key, holders, e->version);
 }
 
-/* Only for 0.10.0: of two entries of one version, its own may say less. */
-static bool is_better(const struct entry *e, const struct entry *than)
-{
-    int order = ballot_cmp(e->version, than->version);
-
-    return order > 0 || (order == 0 && (e->has_value_id || e->link_id != 0));
-}
-
 /*
  * Judges a key by what its answering replicas have. It is settled if a majority has the same newest
  * version. A replica that finds its record damaged says nothing, not even that it has none.
@@ -71,7 +63,7 @@ static enum item_state judge_key(const struct list_op *l, struct span name,
 
         if (s->have && span_eq(list_entry_name(&s->entry), name) &&
             layout_is_replica(l->op.layout, name, s->node) &&
-            (top == NULL || is_better(&s->entry, top)))
+            (top == NULL || ballot_cmp(s->entry.version, top->version) > 0))
             top = &s->entry;
     }
     if (top == NULL)

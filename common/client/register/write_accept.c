@@ -13,7 +13,6 @@
 #include "common/client/round/client_fence.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
-#include "common/proto/release.h"
 #include "common/proto/usage/usage.h"
 
 #define OMITTED_LEN_MIN 1024U /* fewer bytes cost next to nothing, and serve a stale replica */
@@ -274,13 +273,11 @@ static size_t stored_prefix_len(const struct write_op *w)
 static void abridge(const struct write_op *w, unsigned node, struct message *m)
 {
     struct span source = w->args.donor.len > 0 ? w->args.donor : buf_span(&w->op.key);
-    unsigned release = health_get(w->op.c->opts.health, node).release;
 
     if (write_omits_value(w) || (w->at.draft.same_value && w->at.stored_len > 0)) {
         m->flags = MSG_SAME_VALUE;
         m->pin = w->at.cur.rec.version;
-    } else if (w->at.stored_len > 0 && release_is_at_least(release, RELEASE(0, 11)) &&
-               layout_is_replica(w->op.layout, source, node)) {
+    } else if (w->at.stored_len > 0 && layout_is_replica(w->op.layout, source, node)) {
         m->flags = MSG_SPLICE;
         m->source_key = source;
         m->spliced_len = (uint32_t)w->at.stored_len;

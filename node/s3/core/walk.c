@@ -81,7 +81,7 @@ static size_t group_len(const struct walk *w, const struct entry *e)
     return at != NULL ? (size_t)(at - e->key.data) + delimiter.len : 0;
 }
 
-/* An entry identifies no value if it comes from 0.10.0, or its attribute is too long. */
+/* An entry identifies no value if its attribute is too long. */
 static bool needs_read(const struct entry *e)
 {
     return !e->has_value_id && (e->size > 0 || !e->no_xattrs) && !(e->flags & ENTRY_DAMAGED);
