@@ -10,7 +10,7 @@ unsigned release_of_hello(const struct answer *hello)
 {
     uint64_t number;
 
-    if (answer_find_known(hello, KNOWN_RELEASE, &number))
+    if (extension_get(&hello->ext, EXT_RELEASE, &number))
         return (unsigned)min_u64(number, RELEASE(PART_MAX, PART_MAX));
     return RELEASE(0, 10); /* or older: they send no number */
 }

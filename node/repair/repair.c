@@ -399,7 +399,7 @@ static void note_peer(struct repair *rp, unsigned node, const struct hello_resul
 
     p->whole = res->err == 0 && res->answer.recovering != NODE_RECOVERING;
     p->busy = p->whole && res->answer.busy;
-    p->full = p->whole && answer_find_known(&res->answer, KNOWN_DISK_FULL, &(uint64_t){0});
+    p->full = p->whole && extension_is_set(&res->answer.ext, EXT_DISK_FULL);
     if (p->whole != was_whole) {
         copies_doubt(&p->copies);
         publish(rp);
@@ -420,7 +420,7 @@ static void note_peer(struct repair *rp, unsigned node, const struct hello_resul
 static void note_room(struct repair *rp, const struct answer *a)
 {
     uint64_t kib;
-    bool is_known = a->disk_total > 0 && answer_find_known(a, KNOWN_DISK_ROOM, &kib);
+    bool is_known = a->disk_total > 0 && extension_get(&a->ext, EXT_DISK_ROOM, &kib);
 
     room_report(&rp->room,
                 is_known ? replica_plain_len(rp->opts.replica, kib << 10) : ROOM_UNLIMITED);

@@ -328,7 +328,7 @@ static void raw_settle(struct raw *w)
     const struct message *m = replica_to_settle(w->rq);
     struct read_result res = {0};
 
-    if ((m->flags & MSG_SETTLE_MOVES) == MSG_SETTLE_MOVES) {
+    if (extension_is_set(&m->ext, EXT_CHECK_MOVES)) {
         raw_check_moves(w, m->key);
         return;
     }

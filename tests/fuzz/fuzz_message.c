@@ -21,6 +21,12 @@ static void claim_error(int err, size_t head_len, size_t len)
         CLAIM(head_len == 0 || (head_len > len && head_len <= MESSAGE_HEAD_MAX));
 }
 
+/* Extensions that this release does not know are skipped. */
+static void claim_same(struct span again, struct span head, const struct extensions *ext)
+{
+    CLAIM(span_eq(again, head) || (ext->is_listed && again.len < head.len));
+}
+
 static void try_request(struct buf *bytes)
 {
     struct buf again = {0};
@@ -35,7 +41,7 @@ static void try_request(struct buf *bytes)
     CLAIM(head_len <= bytes->len);
     message_encode(&again, &m);
     CLAIM(again.err == 0);
-    CLAIM(span_eq(buf_span(&again), span_of(bytes->data, head_len)));
+    claim_same(buf_span(&again), span_of(bytes->data, head_len), &m.ext);
     /* A part never passes for the whole. */
     for (size_t n = 0; n < head_len; n += 1 + n / 16)
         CLAIM(message_decode(span_of(bytes->data, n), &m, &cut_len) == -EAGAIN);
@@ -56,7 +62,7 @@ static void try_answer(struct buf *bytes, struct span key)
     CLAIM(head_len <= bytes->len);
     answer_encode(&again, key, &a);
     CLAIM(again.err == 0);
-    CLAIM(span_eq(buf_span(&again), span_of(bytes->data, head_len)));
+    claim_same(buf_span(&again), span_of(bytes->data, head_len), &a.ext);
     for (uint32_t i = 0; i < a.n_known; i++) {
         uint32_t node;
         uint64_t incarnation;

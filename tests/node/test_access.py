@@ -101,7 +101,7 @@ NODE_REQUESTS = [
     ("GET /watch?prefix_base64=AA%3D%3D", ADMINS),
 ]
 READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "RECORD_ONLY"), ("READ", "SETTLE"),
-         ("READ", "RESOLVE"), ("READ", "PROMISE"), ("READ", "LOOKUP"), ("LIST", "ROSTER"), ("READ", "SETTLE_MOVES"),
+         ("READ", "RESOLVE"), ("READ", "PROMISE"), ("READ", "LOOKUP"), ("LIST", "ROSTER"),
          ("LIST", None), ("LIST", "DELIMITER"), ("LIST", "BOUNDED_WALK"),
          ("READ", "CONDITIONAL"), ("LIST", "NO_SKIP"), ("FETCH", None), ("FETCH", "EXCERPTS"), ("HOLD", None),
          ("READ", "BY_BLOCKS"), ("READ", "COMPRESSED"), ("FETCH", "COMPRESSED")]
@@ -114,6 +114,8 @@ WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), (
 MESSAGES = [
     *((kind, key, {"flag": flag}, who) for kind, flag in READS
       for key, who in [(b"team/a", VALID), (b"team", READERS), (b"pub/a", READERS), (TABLE, ADMINS)]),
+    *(("READ", key, {"flag": "SETTLE", "tag": wire.CHECK_MOVES}, who)
+      for key, who in [(b"team/a", VALID), (b"team", READERS), (TABLE, ADMINS)]),
     *((kind, key, fields, who) for kind, fields in WRITES
       for key, who in [(b"team/m", TEAM_WRITERS), (b"team", WRITERS), (b"\0other", ADMINS)]),
     *((kind, key, {}, VALID) for kind in ("READ", "PREPARE", "ACCEPT", "TURN") for key in (LOCK, LEASE)),

@@ -12,6 +12,7 @@ import pytest
 from clusters.s3 import Client, OpenS3, fails
 from clusters.tokens import TokenCluster, bearer
 from failures.tripwire import RECORD_MAGIC, Tripwire
+from features import wire
 from kvtest import Gateway, Mount, need_fuse, soon
 
 pytestmark = pytest.mark.root
@@ -224,7 +225,7 @@ class TestWithTokens:
 
     def test_a_node_checks_the_directories_above_a_prefix(self, cluster, amid_move):
         def verdict(key=f"{NEW}/closed/"):
-            return cluster.send("below", "READ", key.encode(), "SETTLE_MOVES")
+            return cluster.send("below", "READ", key.encode(), "SETTLE", tag=wire.CHECK_MOVES | wire.REQUIRED)
 
         def has_met():
             record = verdict().body.rpartition(RECORD_MAGIC)[2]

@@ -30,17 +30,14 @@ static uint64_t now_us, distance_us;
 static void respond(unsigned node, enum answer_kind kind, uint64_t link_us, uint64_t work_us)
 {
     uint64_t sent_us = now_us;
-    struct buf known = {0};
-    struct answer a = {.kind = kind, .n_known = 2};
+    struct answer a = {.kind = kind};
 
     now_us += distance_us + link_us + work_us;
-    answer_add_known(&known, KNOWN_READ_TIME, read_time_report(&disks[node], now_us));
-    answer_add_known(&known, KNOWN_WORK_TIME, work_us);
-    a.known = buf_span(&known);
+    extension_set(&a.ext, EXT_READ_TIME, read_time_report(&disks[node], now_us));
+    extension_set(&a.ext, EXT_WORK_TIME, work_us);
     health_note_frame(health, node, &a);
     health_note_block_times(health, node, sent_us, now_us, &a, link_us > 0 ? BLOCK_LEN_MAX : 0);
     health_answered(health, node, now_us, now_us - sent_us, false, 1, 1);
-    buf_fini(&known);
 }
 
 static void greet(void)

@@ -272,14 +272,12 @@ static void a_pause_of_the_process_loses_all_nodes_before_any_timer_fires(void *
 static void probe(struct fixture *f, unsigned node, uint64_t life, uint64_t latest)
 {
     struct hello_args args = {.node = node, .self = MESSAGE_NODE_NONE, .timeout_ms = 1000};
-    struct buf known = {0};
+    struct answer hello = {.kind = ANS_HELLO};
 
     assert_non_null(client_hello(f->h.client, &args, on_probed, NULL));
     hand_run(&f->h);
-    answer_add_known(&known, KNOWN_FEED, change_stamp(life, latest));
-    hand_answer(&f->h, hand_find(&f->h, MSG_HELLO, node),
-                (struct answer){.kind = ANS_HELLO, .n_known = 1, .known = buf_span(&known)}, 1);
-    buf_fini(&known);
+    extension_set(&hello.ext, EXT_FEED, change_stamp(life, latest));
+    hand_answer(&f->h, hand_find(&f->h, MSG_HELLO, node), hello, 1);
 }
 
 /* Node 0's stream delivers these changes, 100 ms apart. The other nodes are idle. */

@@ -391,18 +391,11 @@ static void the_table_grows_and_forgets_a_node_that_moves(void **state)
     assert_int_equal(health_get(w->h, 3).n_requests, 1);
 }
 
-static int note_hello(struct health *h, struct answer hello, uint32_t pair, uint64_t number)
+static int note_hello(struct health *h, struct answer hello, enum extension e, uint64_t number)
 {
-    struct buf known = {0};
-    int err;
-
-    answer_add_known(&known, pair, number);
     hello.kind = ANS_HELLO;
-    hello.n_known = 1;
-    hello.known = buf_span(&known);
-    err = health_note_frame(h, 0, &hello);
-    buf_fini(&known);
-    return err;
+    extension_set(&hello.ext, e, number);
+    return health_note_frame(h, 0, &hello);
 }
 
 static void no_answer_counts_while_the_last_hello_names_too_old_a_release(void **state)
@@ -410,15 +403,15 @@ static void no_answer_counts_while_the_last_hello_names_too_old_a_release(void *
     struct health *h = ((struct world *)*state)->h;
     const struct answer hello = {.cluster = 7}, other = {.kind = ANS_STATE, .cluster = 7};
 
-    assert_int_equal(note_hello(h, hello, KNOWN_DISK_ROOM, 1), -EPROTONOSUPPORT); /* 0.10.0 */
+    assert_int_equal(note_hello(h, hello, EXT_DISK_ROOM, 1), -EPROTONOSUPPORT); /* 0.10.0 */
     assert_int_equal(health_note_frame(h, 0, &other), -EPROTONOSUPPORT);
-    assert_int_equal(note_hello(h, hello, KNOWN_RELEASE, RELEASE_PREVIOUS - 1), -EPROTONOSUPPORT);
+    assert_int_equal(note_hello(h, hello, EXT_RELEASE, RELEASE_PREVIOUS - 1), -EPROTONOSUPPORT);
     assert_int_equal(health_cluster(h), 0);
 
-    assert_int_equal(note_hello(h, hello, KNOWN_RELEASE, RELEASE_PREVIOUS), 0);
+    assert_int_equal(note_hello(h, hello, EXT_RELEASE, RELEASE_PREVIOUS), 0);
     assert_int_equal(health_get(h, 0).release, RELEASE_PREVIOUS);
     assert_int_equal(health_note_frame(h, 0, &other), 0);
-    assert_int_equal(note_hello(h, hello, KNOWN_RELEASE, RELEASE_THIS + 1), 0);
+    assert_int_equal(note_hello(h, hello, EXT_RELEASE, RELEASE_THIS + 1), 0);
     assert_true(release_is_at_least(health_get(h, 0).release, RELEASE_THIS));
     health_failed(h, 0, 1, -ECONNREFUSED); /* it may come back as the previous release */
     assert_false(release_is_at_least(health_get(h, 0).release, RELEASE_THIS));
@@ -429,10 +422,10 @@ static void progress_counts_only_in_its_epoch(void **state)
     struct world *w = *state;
     struct answer done = {.epoch = 2, .phase_done = true};
 
-    note_hello(w->h, done, KNOWN_RELEASE, RELEASE_THIS);
+    note_hello(w->h, done, EXT_RELEASE, RELEASE_THIS);
     assert_true(health_get(w->h, 0).phase_done);
     health_note_frame(w->h, 0, &(struct answer){.kind = ANS_ERROR, .epoch = 3});
-    note_hello(w->h, done, KNOWN_RELEASE, RELEASE_THIS); /* late */
+    note_hello(w->h, done, EXT_RELEASE, RELEASE_THIS); /* late */
     assert_int_equal(health_get(w->h, 0).epoch, 3);
     assert_false(health_get(w->h, 0).phase_done);
 }

@@ -22,7 +22,7 @@ static void on_listed(void *arg, struct ask_result *res)
     assert_int_equal(res->err, 0);
     for (uint32_t i = 0; i < N_NODES; i++)
         (void)answer_find_known(res->answer, i, &seen->named[i]);
-    seen->restored = !answer_find_known(res->answer, KNOWN_ROSTER, &(uint64_t){0});
+    seen->restored = !extension_is_set(&res->answer->ext, EXT_ROSTER);
     seen->ended = true;
 }
 

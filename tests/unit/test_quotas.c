@@ -100,7 +100,7 @@ static void only_growth_is_refused_and_older_clients_see_a_full_disk(void **stat
     limit_to(f, 5);
     assert_int_equal(rig_accept_value(f, "q/b", 20, "123", &g), ANS_ERROR);
     assert_int_equal(g.a.status, 507);
-    assert_true(answer_find_known(&g.a, KNOWN_OVER_QUOTA, &(uint64_t){0}));
+    assert_true(extension_is_set(&g.a.ext, EXT_OVER_QUOTA));
     assert_int_equal(rig_accept_value(f, "q/b", 30, "12", &g), ANS_ACCEPTED);
     assert_int_equal(rig_accept_value(f, "r/a", 40, "123", &g), ANS_ACCEPTED);
     assert_int_equal(rig_restore(f, "q/c", 50, "1", &g), ANS_ACCEPTED);

@@ -197,15 +197,12 @@ static void a_read_settles_the_key_if_the_stale_replicas_refuse(void **state)
 static void a_contended_key_is_read_again_twice_before_it_is_settled(void **state)
 {
     const struct record held[] = {newer, older, {.version = {4, 7, 0}}}; /* no majority agrees */
-    struct answer refusal = {
-        .kind = ANS_REFUSE, .ballot = {.counter = 20, .proposer = 1}, .n_known = 1};
+    struct answer refusal = {.kind = ANS_REFUSE, .ballot = {.counter = 20, .proposer = 1}};
     struct fixture *f = *state;
     struct op *op = read_up_to_mending(f);
     unsigned i = 3, n_rereads = 0;
-    struct buf known = {0};
 
-    answer_add_known(&known, KNOWN_QUEUE, QUEUE_HAS_WAITERS);
-    refusal.known = buf_span(&known);
+    extension_set(&refusal.ext, EXT_QUEUE, QUEUE_HAS_WAITERS);
     for (;; i++) {
         unsigned place;
 
@@ -222,7 +219,6 @@ static void a_contended_key_is_read_again_twice_before_it_is_settled(void **stat
             break;
         }
     }
-    buf_fini(&known);
     assert_int_equal(hand_message(&f->h, i).kind, MSG_PREPARE);
     assert_int_equal(n_rereads, 2);
     give_up(f, op);

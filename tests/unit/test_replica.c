@@ -911,13 +911,13 @@ static void every_answer_names_the_incarnations_of_the_others(void **state)
 
     rig_hello(f, MESSAGE_NODE_NONE, 0, &g);
     assert_int_equal(g.a.kind, ANS_HELLO);
-    assert_int_equal(g.a.n_known, 3);
+    assert_int_equal(g.a.n_known, 4); /* its extensions, since the request has no list */
     assert_int_equal(release_of_hello(&g.a), RELEASE_THIS);
-    assert_true(answer_find_known(&g.a, KNOWN_READ_TIME, &(uint64_t){0}));
-    assert_true(answer_find_known(&g.a, KNOWN_DISK_ROOM, &(uint64_t){0}));
+    assert_true(extension_is_set(&g.a.ext, EXT_READ_TIME));
+    assert_true(extension_is_set(&g.a.ext, EXT_DISK_ROOM));
     rig_hello(f, 2, 500, &g);
     rig_hello(f, 2, 400, &g);         /* older: ignored */
-    assert_int_equal(g.a.n_known, 6); /* also the newest, the newest whole one, and its mark */
+    assert_int_equal(g.a.n_known, 7); /* also the newest, the newest whole one, and its mark */
     rig_restart(f);
     assert_true(replica_incarnation(f->r) == own);
     assert_int_equal(rig_prepare(f, "k", 1000, &g), ANS_PROMISE);

@@ -138,7 +138,7 @@ static void only_the_installed_epoch_is_served_also_after_a_restart(void **state
     assert_int_equal(ask(message(MSG_READ, "k")), 503);
     assert_int_equal(got.a.epoch, 0);
     assert_int_equal(push(), ANS_HELLO);
-    assert_int_equal(got.a.n_known, 3 + 12); /* its peers, though unheard of, and 12 facts */
+    assert_int_equal(got.a.n_known, 3 + 4); /* its peers, though unheard of, and 4 extensions */
     for (unsigned i = 0; i < 2; i++, rig_restart(f)) {
         assert_int_equal(ask(stale), ANS_LAYOUT);
         assert_int_equal(ask(hold), ANS_BLOCKS);

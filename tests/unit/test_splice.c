@@ -19,9 +19,9 @@ struct fixture {
     struct sim *sim;
     struct client *client;
     uint8_t bytes[SIZE + LINE];
-    size_t size;        /* that the next write stores of them */
-    uint64_t n_served;  /* bytes of values in responses */
-    unsigned n_full;    /* nodes below this number have no room for values */
+    size_t size;       /* that the next write stores of them */
+    uint64_t n_served; /* bytes of values in responses */
+    unsigned n_full;   /* nodes below this number have no room for values */
     bool done;
     int err;
 };

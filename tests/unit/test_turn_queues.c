@@ -193,9 +193,9 @@ static void a_queue_is_reported_but_refuses_no_prepare(void **state)
     rig_send(f, &read, (struct span){0}, &g);
     assert_false(g.a.promised);
     assert_int_equal(rig_prepare(f, "k", 10, &g), ANS_PROMISE);
-    assert_true(answer_find_known(&g.a, KNOWN_QUEUE, &(uint64_t){0}));
+    assert_true(extension_is_set(&g.a.ext, EXT_QUEUE));
     assert_int_equal(rig_prepare(f, "other", 10, &g), ANS_PROMISE);
-    assert_false(answer_find_known(&g.a, KNOWN_QUEUE, &(uint64_t){0}));
+    assert_false(extension_is_set(&g.a.ext, EXT_QUEUE));
     got_fini(&g);
 }
 

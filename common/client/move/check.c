@@ -11,7 +11,7 @@
 
 #define WINDOW 64U
 
-enum verdict { VERDICT_NONE, VERDICT_AT_REST, VERDICT_MET };
+enum verdict { VERDICT_AT_REST = 1, VERDICT_MET };
 enum phase { PHASE_READ, PHASE_AWAIT };
 enum dir_state { DIR_OPEN, DIR_MOVING, DIR_AWAITED };
 
@@ -93,7 +93,7 @@ static void on_verdict(void *arg, int err, const struct err *why)
     enum verdict verdict = ch->verdict.rec.version.counter;
     struct err too_old;
 
-    if (err == 0 && verdict == VERDICT_NONE) { /* Only for 0.11.0: it has stored the parents. */
+    if (err == -EOPNOTSUPP) { /* Only for 0.11.0: it reads no extensions. */
         err = err_set(&too_old, -EOPNOTSUPP,
                       "a node is too old to tell whether a directory above the token's prefix is "
                       "being renamed; finish the upgrade, or use a token without a prefix");

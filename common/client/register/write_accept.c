@@ -69,7 +69,7 @@ static uint64_t reliance_us(const struct write_op *w, const struct round *r)
         (w->at.purpose == FOR_WRITE && marker_is_inheritable(&w->at.cur.rec)))
         return 0;
     for (const struct leg *leg = r->legs; leg < r->legs + r->n; leg++)
-        if (leg->ended && leg->err == 0 && answer_find_known(&leg->ans, KNOWN_RELIANCE, &left_us))
+        if (leg->ended && leg->err == 0 && extension_get(&leg->ans.ext, EXT_RELIANCE, &left_us))
             longest_us = max_u64(longest_us, left_us);
     return min_u64(longest_us, RELIANCE_US);
 }

@@ -8,6 +8,7 @@
 struct delegation {
     struct job job;
     uint32_t flags;
+    struct extensions ext;
     struct record_copy *out; /* may be NULL */
     unsigned n_tries, next;
     bool settled, backs_off;
@@ -16,7 +17,7 @@ struct delegation {
 static void on_answer(void *arg, struct ask_result *res)
 {
     struct delegation *d = arg;
-    int err = res->err == -EACCES || res->err == -ENOSPC ? res->err : 0;
+    int err = res->err == -EACCES || res->err == -ENOSPC || res->err == -EOPNOTSUPP ? res->err : 0;
 
     d->settled = res->err == 0;
     d->backs_off = res->err != -ECHRNG;
@@ -33,7 +34,8 @@ static void ask_next(struct delegation *d)
     struct op *op = &d->job.op;
     const struct client_opts *opts = &op->c->opts;
     const struct layout *l = client_layout(op->c);
-    struct message m = {.kind = MSG_READ, .flags = d->flags, .key = buf_span(&op->key)};
+    struct message m = {
+        .kind = MSG_READ, .flags = d->flags, .ext = d->ext, .key = buf_span(&op->key)};
     /* Half of the time is left for another node, should this one hang. */
     struct ask_args args = {.m = &m, .timeout_ms = op_left_ms(op) / 2 + 1, .layout = l};
     unsigned n = ring_n_replicas(l->ring);
@@ -90,9 +92,11 @@ struct op *delegate_parents(struct op *parent, op_done_fn *done, void *arg)
 struct op *delegate_moves(struct op *parent, uint64_t wait_us, struct record_copy *out,
                           op_done_fn *done, void *arg)
 {
-    struct op *op = delegate(parent, MSG_SETTLE_MOVES, out, done, arg);
+    struct op *op = delegate(parent, MSG_SETTLE, out, done, arg);
 
-    if (op != NULL) /* a node gets half of the time, and then has the move to complete */
-        op->deadline_us += 4 * wait_us;
+    if (op == NULL)
+        return NULL;
+    extension_require(&container_of(op, struct delegation, job.op)->ext, EXT_CHECK_MOVES, 1);
+    op->deadline_us += 4 * wait_us; /* a node gets half of it, and then has the move to complete */
     return op;
 }

@@ -16,7 +16,7 @@ struct op *delegate_parents(struct op *parent, op_done_fn *done, void *arg);
 /*
  * Has a node run client_check_moves() for the directories above the key, and replaces *out with its
  * move_check_verdict(). The node responds as soon as it sees a move advance, and otherwise
- * waits for wait_us before it takes over.
+ * waits for wait_us before it takes over. -EOPNOTSUPP: it is too old for that.
  */
 struct op *delegate_moves(struct op *parent, uint64_t wait_us, struct record_copy *out,
                           op_done_fn *done, void *arg);

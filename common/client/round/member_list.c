@@ -109,11 +109,11 @@ int member_list_take(struct member_list_cache *c, const struct member_list *sent
 {
     uint64_t self, digest;
 
-    if (!answer_find_known(a, KNOWN_SELF, &self))
+    if (!extension_get(&a->ext, EXT_SELF, &self))
         return 0;
     if (self != node)
         return -ENOTUNIQ;
-    if (!answer_find_known(a, KNOWN_ROSTER, &digest))
+    if (!extension_get(&a->ext, EXT_ROSTER, &digest))
         return sent != NULL ? restore(sent, node, a, own) : -EPROTO;
     remember(c, node, a, digest);
     return 0;

@@ -18,7 +18,7 @@ void read_time_init(struct read_time *t);
 void read_time_fini(struct read_time *t);
 /* Notes that the n_reads data blocks of one request have taken total_us together. */
 void read_time_note(struct read_time *t, uint64_t now_us, unsigned n_reads, uint64_t total_us);
-/* Returns the number for KNOWN_READ_TIME. */
+/* Returns the number for EXT_READ_TIME. */
 uint64_t read_time_report(struct read_time *t, uint64_t now_us);
 
 #endif

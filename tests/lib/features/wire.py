@@ -13,7 +13,7 @@ KINDS = re.findall(r"^ +MSG_(\w+)", re.search(r"enum message_kind {.*?};", _head
 FLAGS = {name: int(bit) << int(shift or 0)
          for name, bit, shift in re.findall(r"^ +MSG_(\w+) = (\d+)(?: << (\d+))?", _header, re.M) if name not in KINDS}
 FLAGS |= {name: 1 << int(shift) for name, shift in re.findall(r"#define MSG_(\w+) \(UINT32_C\(1\) << (\d+)\)", _header)}
-FLAGS["SETTLE_MOVES"] = FLAGS["SETTLE"] | FLAGS["RESOLVE"] | FLAGS["PARENTS"]
+CHECK_MOVES, REQUIRED = 41, 0x8000  # an extension's tag, and a bit in it
 NONE = 0xFFFFFFFF
 
 
@@ -68,8 +68,9 @@ def journal(files):
 
 
 def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", notes=b"", tree=False, cluster=0,
-            form=3, links=b"", counter=None, question=0, rdev=0, source=b"", length=0):
+            form=3, links=b"", counter=None, question=0, rdev=0, source=b"", length=0, tag=None):
     """ahead_s: how far the ballot leads the clock. value: of an ACCEPT, or the one block of a STAGE. length: of a READ.
+    tag: of an extension, which gets the number 1.
 
     With the flag FROM, that block is pulled from `node`, as one of the key `source`. With SPLICE, the value's first
     byte is taken from that key."""
@@ -106,6 +107,6 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
     if flag == "SPLICE":
         flag_fields, body = sized(source, "H") + struct.pack("<I", 1), value[1:]
     head = struct.pack("<QIBIQIQ", cluster, 0, KINDS.index(kind) + 1, FLAGS[flag] if flag else 0, ring, 30000, 0)
-    head += sized(key, "H") + fields + flag_fields
+    head += sized(key, "H") + fields + flag_fields + (struct.pack("<BHHB", 1, tag, 1, 1) if tag else b"")
     head = b"KVM" + bytes([3 + 16 * form]) + struct.pack("<I", len(head) + 16) + head
     return head + checksum(head) + body

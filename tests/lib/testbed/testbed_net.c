@@ -71,15 +71,10 @@ static void refuse(const struct request *rq, int err, struct buf *out)
                        .incarnation = replica_incarnation(r),
                        .status = status_from_errno(err),
                        .text = span_str("injected fault")};
-    struct buf known = {0};
 
-    if (err == -EDQUOT) {
-        answer_add_known(&known, KNOWN_OVER_QUOTA, 1);
-        a.known = buf_span(&known);
-        a.n_known = 1;
-    }
+    if (err == -EDQUOT)
+        extension_set(&a.ext, EXT_OVER_QUOTA, 1);
     answer_encode(out, (struct span){0}, &a);
-    buf_fini(&known);
 }
 
 /* --- faults ----------------------------------------------------------------------------------- */

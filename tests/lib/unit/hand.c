@@ -231,14 +231,11 @@ static void answer_with(struct hand *h, unsigned i, struct answer a, uint64_t in
 {
     bool has_record = a.kind == ANS_STATE || a.kind == ANS_PROMISE;
     struct message m = hand_message(h, i);
-    struct buf bytes = {0}, known = {0};
+    struct buf bytes = {0};
 
-    if (a.kind == ANS_HELLO) {
-        buf_add_span(&known, a.known);
-        answer_add_known(&known, KNOWN_RELEASE, RELEASE_THIS);
-        a.known = buf_span(&known);
-        a.n_known++;
-    }
+    if (a.kind == ANS_HELLO)
+        extension_set(&a.ext, EXT_RELEASE, RELEASE_THIS);
+    a.ext.is_listed = m.ext.is_listed;
     a.clock_ms = h->now_us / 1000;
     a.incarnation = incarnation;
     answer_encode(&bytes, has_record ? m.key : span_of(NULL, 0), &a);
@@ -246,7 +243,6 @@ static void answer_with(struct hand *h, unsigned i, struct answer a, uint64_t in
     assert_int_equal(bytes.err, 0);
     hand_answer_bytes(h, i, buf_span(&bytes));
     buf_fini(&bytes);
-    buf_fini(&known);
 }
 
 void hand_answer(struct hand *h, unsigned i, struct answer a, uint64_t incarnation)
