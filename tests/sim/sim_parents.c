@@ -227,14 +227,17 @@ static void on_proposed(void *arg, int err, const struct err *why)
 /* Gives the empty cluster the layout of kvnode --upgrade, which promises no parent records. */
 static void convert(struct sim *s)
 {
+    struct sim_net net = s->net;
     struct layout *next;
     bool is_chosen = false;
 
+    s->net.lose = s->net.linger = 0; /* the real conversion needs no network */
     assert_int_equal(layout_leave_first_epoch(s->layout, SIM_CLUSTER_ID, &next, NULL), 0);
     assert_non_null(client_propose(s->clients[0]->client, next, on_proposed, &is_chosen));
     while (!is_chosen)
         sim_step(s);
     layout_free(next);
+    s->net = net;
 }
 
 static void run_schedule(uint64_t seed, struct totals *t)
