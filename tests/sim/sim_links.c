@@ -16,9 +16,9 @@
 
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
-#include "tests/lib/sim/admin.h"
 #include "tests/lib/models/namespace.h"
 #include "tests/lib/sim/schedule.h"
+#include "tests/lib/sim/trouble.h"
 
 #define N_ACTORS 4u
 #define N_OPS 14u /* of each actor */
@@ -484,41 +484,17 @@ static void run_end(struct run *run)
     sim_free(run->sim);
 }
 
-static void on_kill(struct chaos *c, struct sim_client *cl)
-{
-    (void)c, (void)cl; /* its operations time out */
-}
-
-enum trouble { NO_TROUBLE, FAULTS, FAULTS_AND_CHANGES };
-
 static void run_random(struct run *run, uint64_t seed, enum trouble trouble)
 {
-    struct chaos chaos = {.faults = (CHAOS_WITHOUT_LOSS | CHAOS_WIPE) & ~CHAOS_SET_CLOCK,
-                          .gap_us = 100000,
-                          .length_us = 200000,
-                          .only_node = CHAOS_ANY_NODE,
-                          .loss = 100,
-                          .n_kills = 2,
-                          .on_kill = on_kill};
-    struct admin admin = {.n_left = 3, .gap_us = 200000};
+    struct troubles troubles;
     bool faults = trouble != NO_TROUBLE;
 
     /* No forward may be dropped while an actor still has its file open. */
     run_init(run, (struct sim_opts){.seed = seed, .may_batch = true, .tombstone_age_us = 20000000},
              faults ? 700 : 5000);
-    chaos.sim = admin.sim = run->sim;
     perform(&run->actors[0], NS_CREATE, 0, 0);
     perform(&run->actors[0], NS_LINK, 0, 1);
-    if (trouble == FAULTS_AND_CHANGES) {
-        run->sim->opts.least_factor = 3;
-        chaos.gap_us *= 2;
-        admin_start(&admin);
-    }
-    if (faults) {
-        run->sim->net = (struct sim_net){
-            .delay_us = 1000, .lose = 10, .duplicate = 50, .linger = 20, .linger_us = 500000};
-        chaos_start(&chaos);
-    }
+    troubles_start(&troubles, run->sim, trouble, trouble == FAULTS ? 100000 : 200000, 10, 20);
     for (; run->n_busy < N_ACTORS; run->n_busy++) {
         run->actors[run->n_busy].n_left = N_OPS;
         if (planted == HONEST && run->n_busy != 1) /* that one takes the nodes for older ones */
@@ -526,8 +502,7 @@ static void run_random(struct run *run, uint64_t seed, enum trouble trouble)
         act(&run->actors[run->n_busy].next);
     }
     await_actors(run);
-    chaos_end(&chaos);
-    admin_assert_finished(&admin, seed);
+    troubles_end(&troubles, seed);
     require(run, faults || run->n_failed == 0, "an operation failed without a fault");
     run_end(run);
 }

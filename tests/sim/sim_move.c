@@ -294,11 +294,6 @@ static void look(struct actor *a)
         a->run->n_busy--;
 }
 
-static void on_kill(struct chaos *c, struct sim_client *cl)
-{
-    (void)c, (void)cl; /* its operations time out */
-}
-
 enum trouble { NO_TROUBLE, FAULTS, FAULTS_AND_CHANGES };
 
 static const char *run_random(struct run *run, uint64_t seed, enum trouble trouble)
@@ -309,8 +304,7 @@ static const char *run_random(struct run *run, uint64_t seed, enum trouble troub
                           .gap_us = 150000,
                           .length_us = 300000,
                           .only_node = CHAOS_ANY_NODE,
-                          .n_kills = 2,
-                          .on_kill = on_kill};
+                          .n_kills = 2};
     struct admin admin = {.sim = sim, .n_left = 2, .gap_us = 200000};
     const char *violation;
 
