@@ -36,7 +36,8 @@ def test_text_takes_less_and_random_bytes_no_more(make_cluster, interface):
             put(c, f"box/{name}", data)
         if name == "random":
             c.wait_same(["box/random"], 30, "all nodes have it")
-            assert all(0 < pack_bytes(c, i) <= SIZE for i in c.nodes())
+            wait_until(lambda: min(pack_bytes(c, i) for i in c.nodes()) >= 0.95 * SIZE, 30, "all have its blocks")
+            assert max(pack_bytes(c, i) for i in c.nodes()) <= SIZE
     wait_compressed(c, SIZE, beside=SIZE)
     for name, data in values.items():
         assert c.http("GET", f"/kv/box/{name}").body == c.replica(2, f"box/{name}")[2] == data

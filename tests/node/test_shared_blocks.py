@@ -34,21 +34,25 @@ def await_recovery(cluster, i):
 
 
 def assert_has_first_snapshot(cluster, i, values):
-    cluster.stop(*(other for other in list(cluster.procs) if other != i and other != 1))
+    for other in cluster.procs.keys() - {1, i}:
+        cluster.stop(other)
     for key, value in values.items():
         assert cluster.http("GET", f"/kv/{key}?snapshot=s0", node=i).body == value
 
 
 @SIZES
-def test_a_new_disk_gets_each_byte_once_and_reads_none_back(cluster, n_files, size):
+@pytest.mark.parametrize("sources", [(1, 3), (1,)], ids=str)
+def test_a_new_disk_gets_each_byte_once_and_reads_none_back(make_cluster, sources, n_files, size):
+    """A hedged FETCH gets a block from both sources. With one, its limit is that of the whole traffic."""
+    cluster = make_cluster(n=len(sources) + 1, rf=len(sources) + 1)
     values, stored = fill(cluster, n_files, size)
     cluster.stop(2)
     cluster.wipe(2)
-    before = {i: served(cluster, i) for i in (1, 3)}
+    before = {i: served(cluster, i) for i in sources}
     cluster.start(2)
     await_recovery(cluster, 2)
     sent = [served(cluster, i) - earlier for i, earlier in before.items()]
-    assert stored <= sum(sent) and max(sent) < 1.25 * stored  # a hedged FETCH gets a block from both
+    assert stored <= sum(sent) and max(sent) < 1.25 * stored
     assert stored <= cluster.repair(2)["bytes_copied"] < 1.25 * stored
     assert served(cluster, 2) < 0.25 * stored
     assert_has_first_snapshot(cluster, 2, values)

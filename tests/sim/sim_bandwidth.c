@@ -449,6 +449,27 @@ static void a_node_behind_a_slow_link_catches_up_or_recovers(void **state)
     }
 }
 
+/* Real nodes cannot show this: a source that stalls for a moment makes them ask the other too. */
+static void a_recovery_on_a_fast_link_gets_each_byte_from_one_source(void **state)
+{
+    (void)state;
+    for (uint64_t len = 60 << 10; len < 8 * MIB; len *= 50) {
+        struct sim_node *node;
+
+        start(options(1000), 8, 8 * len);
+        node = &sim->nodes[2];
+        sim_node_crash(node, HANG_US);
+        (void)run_copies(stage_ahead, NULL);
+        sim_node_wipe(node);
+        node->wire = (struct sim_link){.mbit = 1000};
+        sim_node_start(node);
+        assert_replicated_within(HANG_US);
+        sim_run(sim, 10 * SECOND_US);
+        assert_in_range(node->wire.down.n_bytes, total_len(), total_len() * 125 / 100);
+        tear_down();
+    }
+}
+
 static void a_recovery_beside_clients_takes_a_share_of_any_link(void **state)
 {
     (void)state;
@@ -846,6 +867,7 @@ int main(void)
         cmocka_unit_test(many_small_values_queue_instead_of_expiring_together),
         cmocka_unit_test(a_slow_replica_slows_nobody_and_catches_up),
         cmocka_unit_test(a_node_behind_a_slow_link_catches_up_or_recovers),
+        cmocka_unit_test(a_recovery_on_a_fast_link_gets_each_byte_from_one_source),
         cmocka_unit_test(a_recovery_beside_clients_takes_a_share_of_any_link),
         cmocka_unit_test(nodes_that_cannot_reach_each_other_get_uploads),
         cmocka_unit_test(a_copy_survives_when_the_nodes_links_slow_down),
