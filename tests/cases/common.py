@@ -66,13 +66,6 @@ def error_of(call, *args, **kwargs):
     return None
 
 
-def supported(what, call, *args, **kwargs):
-    """Makes a call without which the case cannot go on."""
-    error = error_of(call, *args, **kwargs)
-    if error:
-        end(1, f"{what} fails: {error}")
-
-
 def contents(path):
     """Returns a file's bytes, or None if there is no such file."""
     try:

@@ -32,16 +32,19 @@ def put(name, mode=0o600):
 
 def acls(t):
     with t.claim("an access ACL admits the user that it names, on every mount, until chmod narrows its mask"):
-        run("setfacl", "-m", f"u:{ALICE}:rw", put("file"))
+        eq(as_user(ALICE, (n / put("file").name).read_bytes), "EACCES")
+        run("setfacl", "-m", f"u:{ALICE}:rw", m / "file")
         for top in m, n:
             soon(lambda: [as_user(uid, (top / "file").read_bytes) for uid in (ALICE, BOB)], [None, "EACCES"])
         eq((n / "file").stat().st_mode & 0o777, 0o660)
         os.chmod(m / "file", 0o640)
         soon(lambda: acl_of(n / "file"), ["user::rw-", f"user:{ALICE}:rw-", "group::---", "mask::r--", "other::---"])
         eq(as_user(ALICE, (n / "file").write_bytes, b""), "EACCES")
+        for mode, error in (0o600, "EACCES"), (0o640, None):
+            os.chmod(m / "file", mode)
+            soon(lambda: as_user(ALICE, (n / "file").read_bytes), error)
 
     with t.claim("another mount refuses a user whose entry was removed"):
-        eq(as_user(ALICE, (n / "file").read_bytes), None)
         run("setfacl", "-b", m / "file")
         soon(lambda: as_user(ALICE, (n / "file").read_bytes), "EACCES")
         eq(os.listxattr(n / "file"), [])
@@ -64,6 +67,7 @@ def acls(t):
         for name in "sub", "sub/file", "fifo", "mode":
             eq(acl_of(m / "project" / name), acl_of(c.dir / "project" / name), name)
         eq(as_user(BOB, (m / "project/sub/file").write_bytes, b"bob"), None)
+        eq(as_user(BOB + 1, (n / "project/sub/file").read_bytes), "EACCES")
 
     with t.claim("cp -a, rsync -A and a move of the directory keep ACLs"):
         run("cp", "-a", c.dir / "project", m / "copied")

@@ -5,6 +5,7 @@ import os
 import pathlib
 import random
 import stat
+import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
@@ -27,6 +28,10 @@ def opened(path):
         return st.st_ino, st.st_nlink, f.read()
 
 
+def counted(path):
+    return path.stat().st_ino, path.stat().st_nlink
+
+
 def links_over_http(key):
     return c.http("HEAD", f"/kv/{key}").headers.get("Kvfs-Links")
 
@@ -46,12 +51,22 @@ def links(t):
                 f.write(b"more")
             eq({opened(top / name) for top in (m, n) for name in (a, b, third)}, {(number, 3, data + b"more")})
             eq((c.http("GET", f"/kv/{third}").body, links_over_http(a)), (data + b"more", "3"))
+            (m / b).write_bytes(data := data[::-1] + b"anew")
+            eq((n / a).read_bytes(), data)
             os.chmod(m / third, 0o600)
             soon(lambda: [stat.S_IMODE((n / name).stat().st_mode) for name in (a, b)], [0o600] * 2)
             for left, name in (2, third), (1, a):
                 os.unlink(n / name)
-                eq(opened(m / b), (number, left, data + b"more"))
-                soon(lambda: (m / b).stat().st_nlink, left)
+                eq((opened(m / b), failure(opened, m / name)), ((number, left, data), "ENOENT"))
+                soon(lambda: [counted(top / b) for top in (m, n)], [(number, left)] * 2)
+
+    with t.claim("cp -al links each file of a tree, and the copy outlives the tree"):
+        numbers = {name: put(f"original/{name}").stat().st_ino for name in ("x", "deep/y")}
+        subprocess.run(["cp", "-al", m / "original", m / "linked"], check=True)
+        for name, number in numbers.items():
+            soon(lambda: {counted(top / it / name) for top in (m, n) for it in ("original", "linked")}, {(number, 2)})
+        subprocess.run(["rm", "-r", n / "original"], check=True)
+        eq((m / "linked/deep/y").read_bytes(), b"data")
 
     with t.claim("descriptors of two names share unstored writes, and outlive the name that they were opened by"):
         os.link(put("shared", b""), m / "shared2")
@@ -170,14 +185,17 @@ def nameless(t):
             os.fsync(fd)
             os.setxattr(fd, "user.a", b"1")
             eq((os.fstat(fd).st_nlink, os.listdir(n / "tmp"), failure(name_it, fd, m / "taken")), (0, [], "EEXIST"))
+            eq((n / "taken").read_bytes(), b"theirs")
             name_it(fd, m / f"whole{size}")
+            eq(os.fstat(fd).st_nlink, 1)
             eq(opened(n / f"whole{size}"), (os.fstat(fd).st_ino, 1, data))
             eq((os.getxattr(n / f"whole{size}", "user.a"), (n / f"whole{size}").stat().st_mode), (b"1", 0o100640))
             os.write(fd, b"more")
             os.close(fd)
             eq((n / f"whole{size}").read_bytes(), data + b"more")
 
-    with t.claim("O_TMPFILE with O_EXCL cannot be named, and leaves nothing"):
+    with t.claim("O_TMPFILE with O_EXCL cannot be named, and a file that is never named leaves nothing"):
+        os.close(os.open(m / "tmp", os.O_TMPFILE | os.O_RDWR))
         fd = os.open(m / "tmp", os.O_TMPFILE | os.O_RDWR | os.O_EXCL)
         os.write(fd, b"x")
         eq((os.pread(fd, 1, 0), failure(name_it, fd, m / "tmp/a")), (b"x", "ENOENT"))
@@ -188,9 +206,10 @@ def nameless(t):
 def exchange(t):
     with t.claim("RENAME_EXCHANGE swaps two files under their writers, and neither name is ever missing"):
         with open(put("x", b"x"), "ab", buffering=0) as x, open(put("y", b"y"), "ab", buffering=0) as y:
-            with meanwhile(1, lambda *_: eq((n / "x").read_bytes()[:1] in b"xy", True)):
-                for _ in range(21):
+            with meanwhile(1, lambda *_: eq({(n / name).read_bytes() for name in "xy"} - {b"x", b"y"}, set())):
+                for _ in range(101):
                     renameat2(m / "x", m / "y", EXCHANGE)
+            soon(lambda: (n / "x").stat().st_ino, os.fstat(y.fileno()).st_ino)
             x.write(b"1")
             y.write(b"2")
         eq([(top / name).read_bytes() for top in (m, n) for name in "xy"], [b"y2", b"x1"] * 2)

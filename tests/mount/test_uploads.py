@@ -44,9 +44,9 @@ UPLOADS = {"put": put, "copy": copy, "s3_put": lambda cluster: cluster.s3().stor
            "s3_multipart": s3_multipart}
 
 
-def file_on(mount):
+def file_on(mount, data=OLD):
     (mount.path / "b").mkdir(exist_ok=True)
-    (mount.path / "b/f").write_bytes(OLD)
+    (mount.path / "b/f").write_bytes(data)
     return mount.path / "b/f"
 
 
@@ -174,13 +174,16 @@ def test_a_writer_continues_in_the_new_contents(cluster, make_mount, is_dirty):
     eq(cluster.http("GET", "/kv/b/f").body, NEW + before + b"after")
 
 
-def test_with_follow_a_reader_sees_the_upload(cluster, make_mount, stack):
-    path = file_on(make_mount("overwrite=follow"))
+@pytest.mark.parametrize("old_size, new_size", [(len(OLD), len(NEW)), (20000, 36000), (20000, 20000), (20000, 3)])
+def test_with_follow_a_reader_sees_the_upload(cluster, make_mount, stack, old_size, new_size):
+    path = file_on(make_mount("overwrite=follow"), OLD[:old_size])
     reader = opened(stack, path, "rb")
     number = number_of(reader)
-    eq(reader.readall(), OLD)
-    put(cluster)
-    soon(lambda: os.pread(reader.fileno(), 1 << 20, 0) == NEW, True)
+    eq(reader.readall(), OLD[:old_size])
+    put(cluster, NEW[:new_size])
+    soon(lambda: os.pread(reader.fileno(), 3, 0), b"new")
+    assert os.fstat(reader.fileno()).st_size == new_size
+    eq(os.pread(reader.fileno(), 1 << 20, 0), NEW[:new_size])
     assert number_of(reader) == path.stat().st_ino == number
 
 
