@@ -15,6 +15,7 @@ import sys
 
 import pytest
 
+import elapsed
 import kvtest
 import platforms
 
@@ -70,6 +71,11 @@ def stack(make_mount):
 def pytest_sessionstart():
     kvtest.prepare()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that fixtures clean up
+
+
+def pytest_itemcollected(item):
+    if elapsed.is_declared(item.path):
+        item.add_marker("real_time")
 
 
 def pytest_runtest_setup(item):

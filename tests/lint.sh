@@ -93,5 +93,6 @@ check tsc "${js[@]}"
 # Without a build this sees the includes; the test "layers" also sees the calls.
 python3 -B tests/layers.py || failures=$((failures + 1))
 python3 -B tests/links.py || failures=$((failures + 1))
+python3 -B tests/runner/tiers.py || failures=$((failures + 1))
 python3 -B packaging/reference/log_events.py . || failures=$((failures + 1))
 [ "$failures" -eq 0 ]

@@ -9,6 +9,7 @@ import sys
 
 import pytest
 
+import elapsed
 import kvtest
 from ports import free_ports
 from rig import Proxy
@@ -32,7 +33,8 @@ MARKS = {
     "writev_interleave": kernel_limit("the kernel splits a synchronous writev, and does not mark its last part"),
     "sigstop": pytest.mark.soak,
 }
-CASES = [pytest.param(path, id=path.stem, marks=MARKS.get(path.stem, ()))
+CASES = [pytest.param(path, id=path.stem,
+                      marks=MARKS.get(path.stem, pytest.mark.real_time if elapsed.is_declared(path) else ()))
          for path in sorted(HERE.glob("*.py")) if path.stem not in ("common", "test_cases")]
 
 
@@ -56,7 +58,6 @@ def test_case(cluster, make_mount, program):
 
 
 def test_stale_name_after_link_with_a_late_feed(cluster, mount):
-    """A busy machine hides that bug with either feed. So the cases run alone, and compat/test_old_bugs.py checks that
-    both variants find it."""
+    """A busy machine hides that bug with either feed, so the cases run alone."""
     with Proxy(cluster, free_ports()) as proxy, kvtest.Mount(proxy.config_path, cluster.dir / "late") as late:
         run_case(HERE / "stale_name_after_link.py", cluster, late, mount)

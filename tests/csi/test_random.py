@@ -2,6 +2,7 @@
 
 It checks that no file is deleted wrongly, that a replaced pod never writes a fenced volume, and that nothing stays
 held without a pod. KVTEST_SEED repeats the choices, but not their timing. CSI_STEPS makes the run longer."""
+# Needs real time: it kills during calls, and lets short leases expire.
 import collections
 import contextlib
 import dataclasses

@@ -125,6 +125,7 @@ def test_a_loss_becomes_an_event_of_the_claim(site, worker):
 
 
 @pytest.mark.root
+@pytest.mark.real_time
 def test_the_successor_reports_for_a_worker_that_never_returns(site, worker, make_worker):
     claim = site.claim().bound()
     old = Volume(worker, ONCE, SHORT_LEASE, handle=claim.handle)

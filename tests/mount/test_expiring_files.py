@@ -1,4 +1,5 @@
 """test_expiring_files.py - what a mount does to a key's expiry, and what the expiry does to the mount."""
+# Needs real time: files must be read within the two seconds that they live.
 import contextlib
 import errno
 import http.client

@@ -54,6 +54,7 @@ with Claims() as t, Cluster(1, rf=1, store="memory") as c:
     with t.claim("a file that was stored long after its last write gives 304"):
         with open(mnt / "f", "wb", buffering=0) as f:
             f.write(b"late")
+            # Any speed: it waits for a date.
             wait_until(lambda: time.time() > os.fstat(f.fileno()).st_ctime + 2, 30, "its ctime is old")
         validating_date(c)
     with t.claim("a future mtime does not hide the next write"):

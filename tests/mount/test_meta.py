@@ -113,7 +113,7 @@ def changes(path, *fields):
         now, after = time.time_ns(), os.lstat(path)
         for f in fields:
             got = getattr(after, f)
-            eq((getattr(before, f) < got, begun - TICK_NS <= got <= now), (True, True),
+            eq((getattr(before, f) < got, begun - TICK_NS <= got <= now), (True, True),  # any speed: it brackets
                f"{f} of {path.name}: before {getattr(before, f)}, {begun} to {now}, after {got}")
 
     return check()

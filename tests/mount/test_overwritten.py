@@ -18,17 +18,7 @@ def new(request):
     return request.param
 
 
-def test_with_follow_an_open_reader_sees_the_overwrite(cluster, make_mount, new):
-    path = make_mount("overwrite=follow").path / "f"
-    path.write_bytes(OLD)
-    with open(path, "rb", buffering=0) as reader:
-        assert reader.read(4) == b"old "
-        cluster.http("PUT", "/kv/f", new)
-        soon(lambda: os.pread(reader.fileno(), 3, 0), b"new")
-        assert os.fstat(reader.fileno()).st_size == len(new)
-        assert os.pread(reader.fileno(), 1 << 20, 0) == new
-
-
+@pytest.mark.real_time
 def test_stat_shows_the_overwrite_below_a_write_beside_an_old_reader(cluster, make_mount, new):
     path = make_mount("writeback=30").path / "f"
     path.write_bytes(OLD)

@@ -25,9 +25,9 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
     with t.claim("timer signals make no call fail"):
         libc = ctypes.CDLL(None)  # Python's own wrappers may retry after EINTR
         signal.signal(signal.SIGALRM, lambda *_: None)
-        signal.setitimer(signal.ITIMER_REAL, 0.0005, 0.0005)
+        signal.setitimer(signal.ITIMER_REAL, 0.0005, 0.0005)  # any speed: no call may fail
         results = {libc.mkdir(bytes(m.path / f"dir{i}"), 0o755) for i in range(100)}
-        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.setitimer(signal.ITIMER_REAL, 0)  # any speed: it ends the signals
         eq(results, {0})
 
     with t.claim("a shell redirection empties the file at once, as on a local disk"):

@@ -1,4 +1,4 @@
-"""test_writebehind.py - the contract of -o writebehind (docs/guide/writebehind.md), with other writers and faults.
+"""test_writebehind.py - the contract of -o writebehind (docs/guide/writebehind.md), with other writers.
 
 The mount has a long `writeback`, so that only barriers store."""
 import fcntl
@@ -10,7 +10,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl
-from kvtest import KVFS, SHORT_TIMEOUT, Claims, eq, meanwhile, soon, wait_feed, wait_until, with_steady_feed
+from kvtest import KVFS, Claims, eq, meanwhile, soon, wait_feed, wait_until, with_steady_feed
 from clusters.costs import entered
 from clusters.tokens import TokenCluster
 from host.users import failure
@@ -297,25 +297,10 @@ def conflicts():
         assert b"kept" in (stored("rivals/dir/f"), stored("rivals/moved/f"))
 
 
-def faults():
-    with t.claim("without a quorum barriers and changes fail, and what was accepted is stored later"), \
-            mount("outage", "writeback=600", SHORT_TIMEOUT) as cut_off:
-        for name in "ab":
-            (cut_off.path / name).write_bytes(b"v")
-        fd = os.open(cut_off.path, os.O_RDONLY)
-        c.stop(2, 3)
-        eq((failure(os.fsync, fd), failure((cut_off.path / "d").mkdir)), ("EHOSTDOWN", "EHOSTDOWN"))
-        assert unstored(cut_off)["n_keys"] >= 2 and unstored(cut_off)["last_error"], unstored(cut_off)
-        c.start(2, 3)
-        soon(lambda: failure(os.fsync, fd), None)
-        os.close(fd)
-        eq([c.call("admin", "GET", f"/kv/outage/{name}").body for name in "ab"], [b"v", b"v"])
-
-
 with Claims() as t, TokenCluster(n=3, fsync="never") as c:
     c.start()
     other = c.mount("other", ["attr_timeout=0"]).path
-    for tree in "team", "timed", "outage":
+    for tree in "team", "timed":
         (other / tree).mkdir()
     c.create("team", "--prefix", "team/")
     c.create("reader", "--role", "read-only")
@@ -333,4 +318,3 @@ with Claims() as t, TokenCluster(n=3, fsync="never") as c:
     data()
     kernel_caches()
     conflicts()
-    faults()

@@ -10,7 +10,7 @@ import pytest
 
 from clusters.disks import SmallDiskCluster
 from kvctl import kvctl
-from kvtest import KVFS, ROOT, not_on, soon, wait_feed, wait_until
+from kvtest import KVFS, ROOT, SHORT_TIMEOUT, not_on, soon, wait_feed, wait_until
 from host.users import failure
 from features.writebehind import barrier, contents, gauge, unstored
 
@@ -296,3 +296,19 @@ class TestSync:
                        env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"})
         assert cluster.http("GET", "/kv/f").body == b"v"
         assert set((tmp_path / "groups").read_text().split()) == {str(os.getpgrp())}
+
+
+def test_without_a_quorum_barriers_and_changes_fail_and_what_was_accepted_is_stored_later(make_cluster):
+    cluster = make_cluster(n=3)
+    mount = cluster.mount("cut-off", ["writebehind", "writeback=600", SHORT_TIMEOUT])
+    wait_feed(mount.path, cluster.n)
+    for name in "ab":
+        (mount.path / name).write_bytes(b"v")
+    fd = os.open(mount.path, os.O_RDONLY)
+    cluster.stop(2, 3)
+    assert (failure(os.fsync, fd), failure((mount.path / "d").mkdir)) == ("EHOSTDOWN", "EHOSTDOWN")
+    assert unstored(mount)["n_keys"] >= 2 and unstored(mount)["last_error"], unstored(mount)
+    cluster.start(2, 3)
+    soon(lambda: failure(os.fsync, fd), None)
+    os.close(fd)
+    assert [cluster.http("GET", f"/kv/{name}").body for name in "ab"] == [b"v", b"v"]

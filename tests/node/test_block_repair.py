@@ -1,4 +1,5 @@
 """test_block_repair.py - nodes catch up on, repair, recover and collect the blocks of a value."""
+# Needs real time: uploads must end within a lease of five seconds, which then expires.
 import os
 import random
 import re

@@ -112,7 +112,7 @@ with Claims() as t, SecuredCluster(1, store="memory", start=False) as c:
     make(c, "untrusted", None, LOCALHOST)
     make(c, "misnamed", "ca", "subjectAltName=DNS:other.example,IP:127.0.0.1")
     made = (c.dir / "expired.pem").stat().st_mtime
-    wait_until(lambda: time.time() > made + 1.1, 30, "the certificate expires")
+    wait_until(lambda: time.time() > made + 1.1, 30, "the certificate expires")  # any speed: it waits for a date
     for name, message in ("expired", "expired"), ("untrusted", "is not trusted"), ("misnamed", "is not valid for"):
         with t.claim(f"a node and a client both explain a certificate that is {name}"):
             has(refusal(c, "--tls-cert", f"{name}.pem", "--tls-key", f"{name}.key"), f"certificate {message}")

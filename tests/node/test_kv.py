@@ -21,9 +21,9 @@ def problem(answer, status):
 
 def values(t, c):
     with t.claim("a PUT of a new key returns 201 with its version, its primary and a row for each other replica"):
-        begun = time.monotonic()
+        begun = time.monotonic()  # any speed: a slow PUT only allows a second result
         a = c.http("PUT", "/kv/new", b"one")
-        waited = time.monotonic() - begun >= REPORT_WAIT_S
+        waited = time.monotonic() - begun >= REPORT_WAIT_S  # any speed: likewise
         eq(a.status, 201)
         eq(a.headers["Content-Type"], "application/json")
         body = a.json()

@@ -60,7 +60,7 @@ with Claims() as t, SecuredCluster(3, PORT, store="memory", hosts={3: "127.0.0.1
     stalled = begin_handshake(c)
 
     with t.claim("a node sleeps while a handshake is incomplete"):
-        wait_until(lambda: is_asleep(c.pid(1)), 8, "no thread runs")
+        wait_until(lambda: is_asleep(c.pid(1)), 8, "no thread runs")  # any speed: one look in 400 is enough
 
     with t.claim("values of all sizes round-trip"):
         round_trips(c)

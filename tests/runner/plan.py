@@ -3,6 +3,7 @@ import dataclasses
 import fnmatch
 import os
 
+import elapsed
 import scratch
 from builds import ARM64, ASAN, CLANG, COVERAGE, FUZZ, PLAIN, ROOT, TSAN, Build, in_chroot
 from pool import Lane
@@ -15,6 +16,8 @@ UNDER_LOAD = "s3/test_small_nodes.py", "mount/test_small_mounts.py"
 CASES = "cases/*"
 FIRST_SEEDS, MORE_SEEDS, REACH = "whole/first_seeds", "whole/more_seeds_[0-9]*", "whole/more_seeds_reach"
 WITHOUT_SOAK = "-m 'not soak'"
+WITHOUT_REAL_TIME, ONLY_REAL_TIME = "-m 'not soak and not real_time'", "-m 'not soak and real_time'"
+REAL_TIME = "-real-time"  # ends the label of a phase that runs what another leaves to the second tier
 SANITIZED_JOBS = 3
 SHORT_JOBS = 4  # fewer than of the long tests, because these wait less
 SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", CASES, EXPLORER
@@ -138,6 +141,18 @@ def with_variables(**variables):
     return {**FIXED_SEEDS, **variables}
 
 
+def without_real_time(phase):
+    return dataclasses.replace(phase, excluded=(*phase.excluded, *elapsed.declared()[0]),
+                               variables=phase.variables | {"PYTEST_ADDOPTS": WITHOUT_REAL_TIME})
+
+
+def only_real_time(phase):
+    """What without_real_time() leaves out, on the same build and platform."""
+    return dataclasses.replace(phase, label=phase.label + REAL_TIME,
+                               patterns=tuple(phase.select(sum(elapsed.declared(), ()), "")),
+                               variables=phase.variables | {"PYTEST_ADDOPTS": ONLY_REAL_TIME})
+
+
 def sanitized(label, build, patterns, excluded=(), **variables):
     """Fewer tests run at a time, because each needs several times the processor."""
     variables = with_variables(NEMESIS_SECONDS=40, NEMESIS_PAUSE_MS=150, EXPLORE_SEQUENCES=6,
@@ -171,10 +186,11 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
 
 PLATFORMS = ("container", "user", "six-nodes", "writebehind", "systemd", "kubernetes", "debian-13", "debian-unstable",
              "arm64", "arm64-package", *KERNELS)
+QUICK = Phase("plain", PLAIN, DEFAULT, LONG_UNIT, jobs=SHORT_JOBS)
 
 
 def default():
-    return [Phase("plain", PLAIN, DEFAULT, LONG_UNIT, jobs=SHORT_JOBS)]
+    return [without_real_time(QUICK)]
 
 
 def plain():

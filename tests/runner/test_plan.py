@@ -2,12 +2,14 @@
 import collections
 import fnmatch
 import json
+import os
 import re
 import subprocess
 import sys
 
 import pytest
 
+import elapsed
 import kvtest
 import plan
 import release
@@ -62,7 +64,8 @@ def test_each_run_of_the_undivided_ci_belongs_to_a_tier_or_repeats_one_under_asa
     subprocess.run(["tar", "-x"], input=archive, cwd=tmp_path, check=True)
     old_runs = json.loads(subprocess.check_output([sys.executable, "-c", LIST_ITS_RUNS, *plan.ASAN.test_names(tests)],
                                                   cwd=tmp_path))
-    now, first = runs([*plan.default(), *tiers.both()], tests), runs(tiers.first(), tests)
+    first = runs(tiers.first_with_real_time(), tests)  # the next test shows that the tiers share these
+    now = runs([plan.QUICK, *tiers.second()], tests) | first
     lost = []
     for name, test, old_variables in old_runs:
         variables = with_one_seed(old_variables)
@@ -75,6 +78,31 @@ def test_each_run_of_the_undivided_ci_belongs_to_a_tier_or_repeats_one_under_asa
         if not (variables.items() <= phase.variables.items() if phase else is_repeat):
             lost.append(f"{name}/{test}")
     assert len(old_runs) > len(tests) and lost == []
+
+
+def test_what_needs_real_time_runs_in_the_second_tier_on_the_same_build_and_all_else_in_the_first(tests):
+    def collected(options):
+        command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *(f"tests/{test}" for test in partly)]
+        output = subprocess.check_output(command, cwd=ROOT, env=os.environ | {"PYTEST_ADDOPTS": options}, text=True)
+        return re.findall(r"^tests/(\S+)::(.*)", output, re.M)
+
+    def cases(phase, test):
+        options = phase.variables.get("PYTEST_ADDOPTS", plan.WITHOUT_SOAK)
+        variables = str({**phase.variables, "PYTEST_ADDOPTS": ""})
+        names = [name for file, name in selected[options] if file == test] if test in partly else ["all"]
+        assert names, f"pytest would find nothing to run in {test}"
+        return [(phase.label.removesuffix(plan.REAL_TIME), phase.build.directory, variables, test, it) for it in names]
+
+    def all_cases(phases):
+        return sorted(case for label, phase in runs(phases, tests).items()
+                      for case in cases(phase, label.partition("/")[2]))
+
+    whole, partly = elapsed.declared()
+    selected = {it: collected(it) for it in (plan.WITHOUT_SOAK, plan.WITHOUT_REAL_TIME, plan.ONLY_REAL_TIME)}
+    first = all_cases([*plan.default(), *tiers.first()])
+    moved = all_cases([phase for phase in tiers.second() if phase.label.endswith(plan.REAL_TIME)])
+    assert sorted(first + moved) == all_cases([plan.QUICK, *tiers.first_with_real_time()])
+    assert moved and not [case for case in first if case[3] in whole or case[3:] in selected[plan.ONLY_REAL_TIME]]
 
 
 def test_no_test_builds_a_release_within_its_own_time_limit():
@@ -102,9 +130,10 @@ def test_a_version_that_is_no_release_yet_needs_both_tiers(monkeypatch):
         assert tiers.due() == tier
 
 
-def test_the_first_tier_adds_the_most_recently_changed_tests_that_fit(tests, monkeypatch):
-    changed = ["mount/test_basic.py", "lib/kvtest.py", "node/test_watch.py", "node/test_big.py", "node/test_cli.py",
-               "node/test_disk.py"]
+def test_the_first_tier_adds_the_most_recently_changed_tests_that_fit_and_need_no_real_time(tests, monkeypatch):
+    changed = ["mount/test_basic.py", "lib/kvtest.py", "node/test_expiry.py", "node/test_watch.py", "node/test_big.py",
+               "node/test_cli.py", "node/test_disk.py"]
+    monkeypatch.setattr(elapsed, "findings", lambda path: ["it sleeps"] * (path.name == "test_expiry.py"))
     monkeypatch.setattr(sources, "changed_tests", lambda: changed)
     times = {"plain/node/test_watch.py": Row(0, tiers.RECENT_CPU_S - UNKNOWN.cpu_seconds),
              "plain/node/test_big.py": Row(0, UNKNOWN.cpu_seconds + 1)}

@@ -85,6 +85,7 @@ def test_a_build_runs_beside_tests_and_its_failure_counts_once(machine, compiler
 
 
 @pytest.mark.parametrize("installer, n_passed", [("true", 3), ("false", 1)])
+@pytest.mark.real_time
 def test_only_the_simulations_run_beside_the_installation(machine, monkeypatch, installer, n_passed):
     plain = machine.phase("plain", {"sim/a": "touch simulated", "b": "test -e installed"})
     script = f"until [ -e simulated ]; do sleep 0.05; done; sleep 0.3; touch installed; {installer}"
@@ -95,6 +96,7 @@ def test_only_the_simulations_run_beside_the_installation(machine, monkeypatch, 
     assert (report.n_passed, len(report.failures)) == (n_passed, installer == "false")
 
 
+@pytest.mark.real_time
 def test_the_reach_of_the_seeds_is_checked_after_all_of_them(machine):
     report = machine.run(machine.phase("plain", {"whole/more_seeds_reach": "test -e 1 -a -e 2",
                                                  "whole/more_seeds_1": "touch 1",
@@ -156,6 +158,7 @@ def test_the_inputs_of_a_test_are_what_it_may_read(tmp_path, monkeypatch, change
     assert "".join(name for name, after in inputs().items() if after != before[name]) == repeated
 
 
+@pytest.mark.real_time
 def test_the_table_of_times_takes_passes_and_keeps_other_rows(machine, capsys):
     path = machine.directory / "times.tsv"
     path.write_text("1\t1\tplain/gone\n2\t2\tplain/fails\n99\t99\tplain/passes\n")
@@ -173,6 +176,7 @@ def test_the_table_of_times_takes_passes_and_keeps_other_rows(machine, capsys):
                                             "Slower than in times.tsv: plain/fails, 14 s CPU instead of 2\n")
 
 
+@pytest.mark.real_time
 def test_the_soak_lets_a_test_finish_names_the_rest_and_continues(machine, monkeypatch, capsys):
     real_time = time.monotonic
     monkeypatch.setattr(time, "monotonic", lambda: real_time() + 40 * (machine.directory / "late").exists())

@@ -129,6 +129,7 @@ def test_an_unfinished_report_is_a_failure(tmp_path):
     assert "an unfinished sanitizer report: 1 ERROR: Addr" in report.failures[0]
 
 
+@pytest.mark.real_time
 def test_a_hang_is_a_failure_even_if_the_test_then_exits_as_passed(tmp_path):
     report = run(tmp_path, ["sh", "-c", "trap 'exit 0' TERM; echo ok it works; sleep 300"], limit_s=0.5)
     assert "test: timed out" in report.failures[0]
@@ -166,6 +167,7 @@ def test_a_job_that_waits_for_its_own_mount_is_ended_and_other_mounts_stay(clust
     (mount.path / "other").write_text("still mounted")
 
 
+@pytest.mark.real_time
 def test_a_spare_job_yields_to_timed_ones_and_its_limit_begins_after_them(tmp_path):
     results = []
     run_all(tmp_path, results.append,

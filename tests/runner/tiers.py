@@ -1,6 +1,10 @@
-"""tiers.py - what CI adds to the default run. The first tier runs for every change, and both before a release."""
-import dataclasses
+"""tiers.py - what CI adds to the default run. The first tier runs for every change, and both before a release.
 
+As a program, it checks that no test of the first tier depends on elapsed time. tests/lint.sh runs it."""
+import dataclasses
+import sys
+
+import elapsed
 import plan
 import scratch
 import sources
@@ -24,6 +28,9 @@ DRIVER_SLICE = tests_of("csi", "random volumes")
 # The part of the first tier that needs no phase of its own.
 ALWAYS_PLAIN = ("compat/*", "runner/*", "whole/*", "node/test_power_cut.py", "package/test_installers.py",
                 "lint/tidy", "lint/layers", "lint/test_*")
+# They stay in the first tier, although they depend on elapsed time.
+MAY_TAKE_TIME = FAULT_RUN, "node/test_power_cut.py", "unit/test_power", "compat/*"
+SAMPLES = "lint/test_elapsed.py"  # its texts are meant to be found
 ROLLING_UPGRADES = tests_of("compat", "upgrade reload compressed")
 EXPLORER_MODES = {"behind": ("behind", 4), "hard": ("hard", 2), "restart": ("restart", 2),
                   "exclusive": ("exclusive exclusive-behind", 2), "evict": ("turns+evict", 2)}  # with their sequences
@@ -50,7 +57,7 @@ def in_memory(*phases):
     return [dataclasses.replace(phase, scratch_variables=variables) for phase in phases]
 
 
-def first():
+def first_with_real_time():
     return in_memory(
         plain(ALWAYS_PLAIN, UPGRADES),
         upgrades(ROLLING_UPGRADES),
@@ -60,11 +67,15 @@ def first():
         *(on_platform(name, (CASES,), PYTEST_ADDOPTS=WITHOUT_SOAK) for name in ("host", "container")))
 
 
+def first():
+    return [plan.without_real_time(phase) for phase in first_with_real_time()]
+
+
 def second():
     """A test that is named nowhere runs here on the plain build, so no new one is left out."""
-    not_under_asan = Phase("plain", PLAIN, LONG_UNDER_ASAN, plan.default()[0].select(LONG_UNDER_ASAN, ""),
+    not_under_asan = Phase("plain", PLAIN, LONG_UNDER_ASAN, plan.QUICK.select(LONG_UNDER_ASAN, ""),
                            jobs=plan.SHORT_JOBS)
-    return [not_under_asan, *in_memory(
+    return [not_under_asan, *map(plan.only_real_time, (plan.QUICK, *first_with_real_time())), *in_memory(
         plain(("*",), (*ALWAYS_PLAIN, *SHORT_SCRIPTS, "unit/*", FAULT_RUN, CASES, DOWNLOAD)),
         upgrades((*UPGRADES, DOWNLOAD), ROLLING_UPGRADES),
         *(Phase(label, PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE=mode, EXPLORE_SEQUENCES=n))
@@ -82,15 +93,34 @@ def quick_lint():
     return Phase("changed", PLAIN, (LINT,), variables={"LINT_TIDY_SINCE": sources.last_release()[1]})
 
 
+def uses_of_time(test):
+    """Returns why the first tier cannot run it. The cases are programs of their own."""
+    paths = sorted(elapsed.TESTS.glob("cases/*.py")) if plan.matches(test, (CASES,)) else [elapsed.path_of(test)]
+    return [found for path in paths if not plan.matches(test, (*MAY_TAKE_TIME, SAMPLES)) and path.name != "common.py"
+            for found in elapsed.findings(path)]
+
+
 def first_alone(tests, times):
-    """Adds a quicker lint, and the most recently changed of the second tier's tests that need no further build."""
-    phases = [phase for phase in second() if phase.label in ("plain", "upgrade")]
+    """Adds a quicker lint, and the most recently changed of the second tier's tests that need neither a further build
+    nor real time."""
+    phases = [plan.without_real_time(phase) for phase in second() if phase.label in ("plain", "upgrade")]
     labels = {test: phase.label_of(test) for phase in phases for test in phase.select(tests, "")}
     recent, left_s = [], RECENT_CPU_S
     for test in sources.changed_tests():
         cost_s = times.get(labels.get(test), UNKNOWN).cpu_seconds
-        if test in labels and not test.startswith("sim/") and cost_s <= left_s:
+        if test in labels and not test.startswith("sim/") and cost_s <= left_s and not uses_of_time(test):
             recent.append(test)
             left_s -= cost_s
     return [*first(), quick_lint(),
             *(dataclasses.replace(phase, patterns=tuple(phase.select(recent, ""))) for phase in phases)]
+
+
+def lint():
+    tests = {test for phase in (*plan.default(), *first()) for test in phase.select(elapsed.all_tests(), "")}
+    found = [line for test in sorted(tests) for line in uses_of_time(test)]
+    print(f"{'not ok' if found else 'ok'} no test of the first tier depends on elapsed time", *found, sep="\n    ")
+    return bool(found)
+
+
+if __name__ == "__main__":
+    sys.exit(lint())

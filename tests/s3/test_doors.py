@@ -188,7 +188,7 @@ def conditions(t, c, s3, box):
             spare.write_bytes(b"older")
             os.utime(spare, (1e9, 1e9))
         since = int(time.time())
-        soon(lambda: time.time() >= since + 1, True)
+        soon(lambda: time.time() >= since + 1, True)  # any speed: it waits for a date
         os.rename(box / "spare", box / "small")
         os.rename(box / "next", box / "site")
         date = email.utils.formatdate(since, usegmt=True)

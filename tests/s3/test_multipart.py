@@ -161,9 +161,8 @@ def uploads(t, c, s3):
 
     with t.claim("an abandoned upload expires with its parts"):
         c.stop(5)
-        c.start(5, extra=["--s3-upload-ttl", "3"])
-        upload = c.s3(5).begin_upload("big/left")
-        s3.store("big/left", b"part", uploadId=upload, partNumber=1)
+        c.start(5, extra=["--s3-upload-ttl", "3"])  # any speed: an upload that expires too soon is repeated
+        soon(lambda: s3.put("big/left", b"part", uploadId=c.s3(5).begin_upload("big/left"), partNumber=1).status, 200)
         soon(lambda: texts(s3.get("big", uploads=""), "Upload/Key"), [])
         soon(lambda: live_keys(c), 3 * 4)
 

@@ -140,6 +140,7 @@ def test_no_new_key_hides_a_symlink(make_cluster, n_nodes, mode):
     assert (cluster.mount("other").path / "site/current/index.html").read_text() == "page"
 
 
+@pytest.mark.real_time
 def test_an_upload_is_refused_if_a_symlink_has_come_into_its_way(cluster, site):
     s3, key = cluster.s3(), "site/later/new.html"
     upload = s3.begin_upload(key)
@@ -158,6 +159,7 @@ def test_a_key_below_anything_else_is_stored(cluster, site):
     assert put(cluster, "site/current/a", b"new").status == 201
 
 
+@pytest.mark.real_time
 def test_a_hidden_symlink_is_protected_once_it_shows_again(cluster, site):
     assert put(cluster, "site/both/a", b"a").status == 201
     assert cluster.http("POST", "/kv/site/both?move_from=site/current").status == 201

@@ -147,12 +147,12 @@ static void failures_in_a_row_double_the_pause_up_to_the_limit(void **state)
 
     p->pause_us = 1000;
     for (size_t i = 0; i < sizeof(steps) / sizeof(steps[0]); i++) {
-        uint64_t start_us = clock_awake_us();
+        uint64_t start_us = clock_awake_us(); /* any speed: a lower bound */
 
         p->result = steps[i].result;
         sem_post(&p->may_end);
         sem_wait(&p->begun);
-        assert_true(clock_awake_us() - start_us >= steps[i].pause_us);
+        assert_true(clock_awake_us() - start_us >= steps[i].pause_us); /* any speed: likewise */
         assert_int_equal(status_now().pause_us, steps[i].pause_us);
     }
 }
@@ -166,12 +166,12 @@ static void unfinished_time_adds_up_while_a_task_works_or_fails_until_it_finishe
         (void)poll(NULL, 0, 1);
     assert_int_equal(end_step(p, BG_IDLE, NULL).unfinished_us, EARLIER_US);
     assert_int_equal(end_step(p, -EHOSTDOWN, NULL).unfinished_us, EARLIER_US);
-    (void)poll(NULL, 0, 1);
+    (void)poll(NULL, 0, 1); /* any speed: the clock only has to advance */
     (void)end_step(p, BG_WORKING, NULL);
     us = end_step(p, BG_IDLE, NULL).unfinished_us;
     assert_true(us > EARLIER_US);
     p->finishes = true;
-    (void)poll(NULL, 0, 1);
+    (void)poll(NULL, 0, 1); /* any speed: the clock only has to advance */
     (void)end_step(p, -EIO, NULL);
     p->finishes = false;
     assert_true(end_step(p, BG_IDLE, NULL).unfinished_us > us);

@@ -9,9 +9,10 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include <cmocka.h>
+
+#include "common/base/clock.h"
 
 #include "common/base/limits.h"
 #include "common/lock/keys.h"
@@ -137,14 +138,6 @@ static void memory_is_bounded_in_bytes_too_and_the_ring_goes_round(void **state)
     changes_free(c);
 }
 
-static uint64_t now_us(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
-}
-
 static void *add_one(void *arg)
 {
     add(arg, 1, 8);
@@ -160,12 +153,12 @@ static void *kick(void *arg)
 static void waiting_ends_with_a_change_a_kick_or_its_time(void **state)
 {
     struct changes *c = make(10);
-    uint64_t start = now_us();
+    uint64_t start = clock_awake_us(); /* any speed: a lower bound */
     pthread_t t;
 
     (void)state;
     changes_await(c, 0, 20000);
-    assert_true(now_us() >= start + 20000);
+    assert_true(clock_awake_us() >= start + 20000); /* any speed: likewise */
     assert_int_equal(pthread_create(&t, NULL, add_one, c), 0);
     changes_await(c, 0, UINT64_MAX);
     assert_int_equal(changes_latest(c), 1);

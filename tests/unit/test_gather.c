@@ -188,6 +188,7 @@ static void begin(struct world *w, struct request *rq, const char *what, uint64_
 {
     *rq = (struct request){.w = w, .job.fn = send_job, .in_order = true};
     rq->call = (struct call){.head = span_str(what), .done = on_done, .arrived = on_arrived};
+    /* Any speed: the only short timeout must expire. */
     rq->call.deadline_us = clock_real()->mono_us(clock_real()) + timeout_us;
     sem_init(&rq->ended, 0, 0);
     transport_http_post(w->t, &rq->job);

@@ -14,6 +14,7 @@
 #include <cmocka.h>
 
 #include "common/base/clock.h"
+#include "tests/lib/testbed/testbed.h" /* for its virtual clock */
 
 #define N_MANY 5000
 

@@ -11,6 +11,7 @@
 
 #include "fs/cache/inode.h"
 #include "fs/cache/listings.h"
+#include "tests/lib/testbed/testbed.h" /* for its virtual clock */
 
 struct world {
     struct inode_table *inodes;

@@ -158,7 +158,7 @@ static time_t seconds_now(void)
 {
     struct timespec now;
 
-    (void)clock_gettime(CLOCK_REALTIME, &now);
+    (void)clock_gettime(CLOCK_REALTIME, &now); /* any speed: two readings bracket a date */
     return now.tv_sec;
 }
 

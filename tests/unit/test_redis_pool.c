@@ -2,6 +2,7 @@
  * test_redis_pool.c - answers of a Redis that come after the session that asked has ended, and
  * connections that break. A proxy between the store and a real redis-server delays and cuts them.
  */
+/* Needs real time: the proxy delays answers. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

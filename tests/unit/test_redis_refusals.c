@@ -4,6 +4,7 @@
  * would throw data away. Each test has a real redis-server of its own, or (for old versions) the
  * bytes that one would send.
  */
+/* Needs real time: Redis must be met while it loads. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

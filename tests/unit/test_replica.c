@@ -233,7 +233,7 @@ static int slow_put(struct store *s, struct span key, struct span record, struct
     struct store_item item = STORE_ITEM_NONE;
     struct record now, then;
 
-    (void)poll(NULL, 0, 1);
+    (void)poll(NULL, 0, 1); /* any speed: it only widens the race */
     if (plain_ops->get(s, key, false, &item) == 0 &&
         record_decode(buf_span(&item.record), key, &then) == 0 &&
         record_decode(record, key, &now) == 0 && ballot_cmp(now.version, then.version) <= 0)

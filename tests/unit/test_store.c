@@ -619,7 +619,7 @@ static void a_hundred_thousand_keys_in_order_are_all_stored(void **state)
 struct race {
     struct store *s;
     atomic_bool stop;
-    int err;
+    atomic_int err;
 };
 
 static size_t race_size(uint8_t i)
@@ -650,11 +650,10 @@ static void record_and_value_read_while_they_change_belong_together(void **state
     unsigned n_seen = 0, n_wanted = f->kind == ON_DISK || f->kind == IN_A_REDIS ? 100 : 400,
              n_torn = 0;
     uint8_t last = 0;
-    uint64_t end_ms = now_ms() + 30000;
     int err = 0;
 
     assert_int_equal(pthread_create(&writer, NULL, race_writer, &race), 0);
-    while (n_seen < n_wanted && n_torn == 0 && err == 0 && now_ms() < end_ms) {
+    while (n_seen < n_wanted && n_torn == 0 && err == 0 && race.err == 0) {
         struct store_item item = STORE_ITEM_NONE;
         struct span value;
 
@@ -777,7 +776,6 @@ static void replaced_and_given_up_values_leave_no_file(void **state)
     struct fixture *f = *state;
     struct span large = bytes_of(1, INLINE_VALUE_MAX + 1);
     struct store_file *file;
-    uint64_t end_ms = now_ms() + 10000;
 
     put(f->s, "a", "r", large);
     put(f->s, "b", "r", large);
@@ -789,8 +787,7 @@ static void replaced_and_given_up_values_leave_no_file(void **state)
     put_text(f->s, "b", "r2", "small");
     assert_int_equal(f->s->ops->drop(f->s, span_str("c")), 0);
     /* Everysec removes them with its next sync. */
-    while (n_value_files(f) != 1 && now_ms() < end_ms)
-        (void)poll(NULL, 0, 20);
+    AWAIT(n_value_files(f) == 1);
     assert_int_equal(n_value_files(f), 1);
     assert_holds(f->s, "a", "r2", large);
     span_free(large);
@@ -1020,7 +1017,6 @@ static void the_size_counts_files_although_a_record_is_damaged(void **state)
 {
     struct fixture *f = *state;
     struct span large = bytes_of(1, INLINE_VALUE_MAX + 1);
-    uint64_t end_ms = now_ms() + 10000;
     struct store_stats stats;
 
     put(f->s, "a", "r", large);
@@ -1030,8 +1026,7 @@ static void the_size_counts_files_although_a_record_is_damaged(void **state)
     assert_int_equal(f->s->ops->stats(f->s, &stats), 0);
     assert_true(stats.n_bytes >= 2 * large.len);
     put_text(f->s, "a", "r", "small");
-    while (n_value_files(f) != 1 && now_ms() < end_ms)
-        (void)poll(NULL, 0, 20);
+    AWAIT(n_value_files(f) == 1);
     assert_int_equal(f->s->ops->stats(f->s, &stats), 0);
     assert_true(stats.n_bytes >= large.len && stats.n_bytes < 100 * large.len);
     span_free(large);
@@ -1158,7 +1153,7 @@ static bool works_soon(const char *data, struct store **s)
             if (open_at(data, s) < 0)
                 return false;
         }
-        (void)poll(NULL, 0, WATCH_PERIOD_US / 1000);
+        (void)poll(NULL, 0, WATCH_PERIOD_US / 1000); /* any speed: it polls */
     }
     return false;
 }

@@ -4,6 +4,7 @@
  *
  * This program runs itself once more, with the shim (disk_shim.c) preloaded.
  */
+/* Needs real time: the database has timers of its own. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -209,19 +210,13 @@ static unsigned n_value_files(void)
 
 static void assert_files_soon(unsigned n)
 {
-    uint64_t end_ms = now_ms() + LIMIT_MS;
-
-    while (n_value_files() != n && now_ms() < end_ms)
-        (void)poll(NULL, 0, 20);
+    AWAIT(n_value_files() == n);
     assert_int_equal(n_value_files(), n);
 }
 
 static void assert_works_soon(struct fixture *f)
 {
-    uint64_t end_ms = now_ms() + LIMIT_MS;
-
-    while (f->s->ops->probe(f->s) < 0 && now_ms() < end_ms)
-        (void)poll(NULL, 0, 20);
+    AWAIT(f->s->ops->probe(f->s) >= 0);
     assert_int_equal(f->s->ops->probe(f->s), 0);
 }
 
@@ -231,15 +226,12 @@ static void assert_works_soon(struct fixture *f)
 static void deleted_values_are_removed_although_a_sync_met_the_full_disk(void **state)
 {
     struct fixture *f = *state;
-    uint64_t end_ms;
 
     assert_int_equal(put_large(f, "a", "r", 'a'), 0);
     fill_under_log();
     assert_int_equal(put_none(f, "a"), 0);
     /* Once the sync has failed, no write is acknowledged any more. */
-    end_ms = now_ms() + LIMIT_MS;
-    while (put_none(f, "b") == 0 && now_ms() < end_ms)
-        (void)poll(NULL, 0, 20);
+    AWAIT(put_none(f, "b") != 0);
     assert_int_equal(put_none(f, "b"), -ENOSPC);
     assert_int_equal(n_value_files(), 1);
     no_fault();

@@ -3,6 +3,7 @@
  * that dies, is full, or has lost data; a second process; people at its prompt. (What it has in
  * common with other stores is in test_store.c.) Each test has a real redis-server of its own.
  */
+/* Needs real time: calls to Redis time out, and leases expire. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -2,6 +2,7 @@
  * test_transport.c - calls over HTTP to a small server that does what the request says, right or
  * wrong; the loop's timers and jobs.
  */
+/* Needs real time: calls meet short deadlines. */
 #include "common/transport/payload.h"
 
 #include <errno.h>

@@ -48,7 +48,7 @@ static void wait_until_it_answers(struct redis_server *r)
         if (ret == -EACCES)
             ret = 0; /* it wants a password, so it is up */
         if (ret != 0)
-            (void)poll(NULL, 0, 20);
+            (void)poll(NULL, 0, 20); /* any speed: it polls */
         if (ret != 0 && waitpid(r->pid, NULL, WNOHANG) == r->pid)
             fail_msg("redis-server ended: see %s/log", r->dir);
     }

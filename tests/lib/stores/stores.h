@@ -3,6 +3,7 @@
 #define KVFS_TESTS_LIB_STORES_STORES_H
 
 #include <ftw.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -13,8 +14,13 @@
 
 static inline uint64_t now_ms(void)
 {
-    return clock_real()->mono_us(clock_real()) / 1000;
+    return clock_real()->mono_us(clock_real()) / 1000; /* any speed: its callers are checked */
 }
+
+/* Polls until the condition holds, or for 30 s. The caller then asserts it. */
+#define AWAIT(condition)                                                                           \
+    for (int tries_left = 1500; !(condition) && tries_left > 0; tries_left--)                      \
+    (void)poll(NULL, 0, 20) /* any speed: it polls */
 
 static inline int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
 {

@@ -213,7 +213,7 @@ void tiny_wait(sem_t *sem)
 {
     struct timespec limit;
 
-    clock_gettime(CLOCK_REALTIME, &limit);
+    clock_gettime(CLOCK_REALTIME, &limit); /* any speed: the limit only catches a hang */
     limit.tv_sec += WAIT_LIMIT_S;
     while (sem_timedwait(sem, &limit) < 0)
         assert_int_equal(errno, EINTR);
