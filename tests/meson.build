@@ -67,7 +67,7 @@ foreach entry : run_command(discover, 'sim/*.c', 'unit/test_*.c', check: true).s
   program = executable(name, fields[0], dependencies: [test_deps[fields[1]], fast_linker], link_args: link_args,
     override_options: suite == 'unit' ? ['optimization=0'] : [])
   test_programs += {suite: test_programs[suite] + [program]}
-  if name in ['test_power', 'test_store_damage'] # node/test_disk.py runs these
+  if name in ['test_power', 'test_store_damage', 'test_features'] # Python tests run these
     test_programs += {'tools': test_programs['tools'] + [program]}
   endif
   test(name, program, suite: suite, timeout: 600, kwargs: defaults)

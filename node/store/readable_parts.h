@@ -11,6 +11,7 @@ struct readable_parts {
     struct store *intact; /* all intact tables, and the logs; NULL if it fails or is not needed */
     bool lists_all;       /* `listed` omits no table, so a key that it reads as absent is deleted */
     struct err gap;       /* why writes may be missing where no read fails, or "" */
+    uint64_t features;    /* the set that its records may need (feature.h) */
 };
 
 #endif

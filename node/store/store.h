@@ -10,6 +10,7 @@
 #ifndef KVFS_NODE_STORE_STORE_H
 #define KVFS_NODE_STORE_STORE_H
 
+#include <pthread.h>
 #include <stdbool.h>
 
 #include "common/base/buf.h"
@@ -236,6 +237,9 @@ struct store_ops {
 struct store {
     const struct store_ops *ops;
     bool compresses; /* it is given blocks in their compressed form (compressed.h) */
+    /* Both are for feature.h, and start zeroed. */
+    _Atomic uint64_t features;     /* the set in use */
+    pthread_mutex_t features_lock; /* for a first use */
 };
 
 /* As --compress gives it. Not given: as before, and on in a new data directory. */

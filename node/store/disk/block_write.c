@@ -7,6 +7,7 @@
 #include "common/base/clock.h"
 #include "common/proto/encodings/compressed.h"
 #include "node/store/disk/block_rows.h"
+#include "node/store/feature.h"
 
 /* Below this, the two syncs of a new file cost more than writing the bytes twice. */
 #define PACK_LEN_MIN (256u << 10)
@@ -49,11 +50,14 @@ static int discard(struct change *c, struct block_ref ref)
 static int raise_format(struct change *c)
 {
     struct buf format = {0};
-    int err = disk_state_get(&c->disk->base, "format", &format);
+    int err = disk_state_get(&c->disk->base, STATE_FORMAT, &format);
 
-    c->disk->has_block_format = err == 0 && format.data[0] >= DISK_FORMAT_BLOCKS;
-    if (err == 0 && !c->disk->has_block_format)
-        disk_batch_format(c->disk, c->batch, DISK_FORMAT_BLOCKS);
+    c->disk->has_block_format = err == 0 && format.data[0] >= STORE_FORMAT_BLOCKS;
+    if (err == 0 && !c->disk->has_block_format) {
+        format.data[0] = STORE_FORMAT_BLOCKS;
+        rocks_batch_put(c->batch, ROCKS_STATE, span_str(STATE_FORMAT), buf_span(&format),
+                        (struct span){0});
+    }
     buf_fini(&format);
     return err;
 }

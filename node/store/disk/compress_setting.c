@@ -10,6 +10,7 @@
 
 #include "node/store/data_dir.h"
 #include "node/store/disk/store_disk.h"
+#include "node/store/feature.h"
 
 #define FILE_NAME "compress"
 
@@ -47,18 +48,6 @@ static int update_setting(const struct disk *s, enum store_compression wanted)
     return err < 0 ? err : (int)wanted;
 }
 
-static int lock_out_old_programs(struct disk *s)
-{
-    struct buf format = {0};
-    int err = disk_state_get(&s->base, "format", &format);
-
-    s->has_compressed = true;
-    if (err == 0)
-        err = disk_state_put(&s->base, "format", buf_span(&format));
-    buf_fini(&format);
-    return err;
-}
-
 int store_rocksdb_compress(struct store *base, enum store_compression wanted, struct err *err)
 {
     struct disk *s = disk_of(base);
@@ -68,8 +57,8 @@ int store_rocksdb_compress(struct store *base, enum store_compression wanted, st
         return err_set(err, -EINVAL, "%s/" FILE_NAME " is damaged: give --compress on or off",
                        s->dir);
     base->compresses = ret == COMPRESSION_ON;
-    if (base->compresses && !s->has_compressed)
-        ret = lock_out_old_programs(s);
+    if (base->compresses)
+        ret = feature_use(base, FEATURE_COMPRESSION);
     if (ret < 0)
         return err_set(err, ret, "%s: cannot set compression: %s", s->dir, strerror(-ret));
     if (base->compresses)

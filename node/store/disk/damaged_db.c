@@ -15,9 +15,11 @@
 #include "common/base/log.h"
 #include "node/store/data_dir.h"
 #include "node/store/disk/doubt.h"
+#include "node/store/disk/feature_file.h"
 #include "node/store/disk/store_disk.h"
 #include "node/store/disk/table_list.h"
 #include "node/store/disk/wal/wal_files.h"
+#include "node/store/feature.h"
 
 /* The damaged store's files, and what has been found in them. */
 struct damaged_db {
@@ -214,16 +216,32 @@ static int open_view(struct damaged_db *w, const char *scratch, build_fn *build,
     return ret;
 }
 
+/* An unreadable list must not prevent a salvage, which changes no source. */
+static int check_features(struct damaged_db *w, const char *dir, struct err *err)
+{
+    int ret = feature_file_check(dir, &w->found.features, err);
+
+    if (ret != -EILSEQ && ret != -EIO)
+        return ret;
+    note_gap(w, "the list of features is corrupt, so a newer kvnode may have written it");
+    w->found.features = feature_set_known();
+    return 0;
+}
+
 int damaged_db_open(const char *dir, const char *scratch, struct readable_parts *out,
                     struct err *err)
 {
     struct damaged_db w = {0};
     struct readable_parts *found = &w.found;
+    int ret;
 
     if (realpath(dir, w.dir) == NULL)
         return err_set(err, -errno, "%s: %s", dir, strerror(errno));
     if (data_dir_is_locked(dir))
         return err_set(err, -EBUSY, "%s: in use by a kvnode; stop that first", dir);
+    ret = check_features(&w, dir, err);
+    if (ret < 0)
+        return ret;
     if (mkdir(scratch, 0700) < 0 && errno != EEXIST)
         return err_set(err, -errno, "%s: %s", scratch, strerror(errno));
     (void)snprintf(w.db, sizeof(w.db), "%s/db", w.dir);

@@ -11,7 +11,8 @@
 /*
  * Opens at least one of the two stores. The caller only reads them, closes them, and then
  * removes `scratch`, which this creates. In `intact`, get() may find an older row than iterators
- * and views do. Blocks, and reads all tables. 0; -EBADMSG if nothing opens; or -errno.
+ * and views do. Blocks, and reads all tables. 0; -EBADMSG if nothing opens; -EPROTO if it
+ * has a feature that this release lacks; or -errno.
  */
 int damaged_db_open(const char *dir, const char *scratch, struct readable_parts *out,
                     struct err *err);

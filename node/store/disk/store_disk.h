@@ -18,15 +18,6 @@
 #include "node/store/disk/wal/wal_check.h"
 #include "node/store/store.h"
 
-/*
- * The state "format". The first block raises it, because a program that knows no blocks would take
- * the packs for orphans and remove them. An upgrade sets it to the cluster's format.
- *
- * A store that has ever compressed has a second byte, 1, at which 0.10.0 stops: it would take the
- * compressed blocks for damaged ones.
- */
-enum { DISK_FORMAT_FLAT = 1, DISK_FORMAT_BLOCKS, DISK_FORMAT_NEWEST };
-
 /* If a value is replaced this often while it is being read, something else is wrong. */
 #define GET_TRIES 100
 
@@ -75,7 +66,6 @@ struct disk {
     _Atomic uint64_t inline_put_us;  /* when the last inline block was written */
     unsigned next_slice;             /* where that compaction goes on; 0: none is under way */
 
-    bool has_compressed;       /* the state "format" has its second byte */
     _Atomic uint64_t n_saved;  /* the state "saved"; changed by the writer of the queue */
     struct plain_packs plain_packs;
 };
@@ -91,8 +81,6 @@ extern const struct store_ops disk_ops;
 int where_decode(struct span meta, struct where *out, struct span *record);
 int disk_state_get(struct store *base, const char *name, struct buf *out);
 int disk_state_put(struct store *base, const char *name, struct span value);
-/* Adds the state "format" to the batch, with its second byte if that is due. */
-void disk_batch_format(const struct disk *s, struct rocks_batch *batch, uint8_t number);
 int disk_file_begin(struct store *base, uint64_t size, struct store_file **out);
 /* As rocks_write(), with the sync that the fsync mode asks for. */
 int disk_write(struct disk *s, struct rocks_batch *batch);

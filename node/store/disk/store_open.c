@@ -14,7 +14,9 @@
 #include "node/store/disk/blocks.h"
 #include "node/store/disk/boot_mark.h"
 #include "node/store/disk/doubt.h"
+#include "node/store/disk/feature_file.h"
 #include "node/store/disk/store_disk.h"
+#include "node/store/feature.h"
 #include "node/store/set_aside.h"
 
 void disk_close(struct store *base)
@@ -51,12 +53,6 @@ void disk_close(struct store *base)
     free(s);
 }
 
-static bool is_known_format(struct span f)
-{
-    return (f.len == 1 || (f.len == 2 && f.data[1] == 1)) && f.data[0] > 0 &&
-           f.data[0] <= DISK_FORMAT_NEWEST;
-}
-
 /*
  * Writes the format into a new database, and refuses one that a newer program wrote.
  *
@@ -66,24 +62,24 @@ static bool is_known_format(struct span f)
  */
 static int check_format(struct disk *s, bool *fresh, struct err *err)
 {
-    struct buf text = {0};
-    int ret = disk_state_get(&s->base, "format", &text);
-    uint8_t format = DISK_FORMAT_FLAT;
+    struct buf format = {0};
+    uint64_t listed = 0, used = 0;
+    int ret = feature_file_check(s->dir, &listed, err); /* the store may be a new one by now */
 
-    if (ret == -ENOENT)
+    if (ret < 0)
+        return ret;
+    ret = disk_state_get(&s->base, STATE_FORMAT, &format);
+    if (ret == -ENOENT) {
         *fresh = true;
-    else if (ret == 0 && !is_known_format(buf_span(&text)))
-        ret = -EPROTO;
-    else if (ret == 0)
-        format = text.data[0];
-    s->has_compressed = text.len == 2;
-    if (ret == 0 || ret == -ENOENT)
-        ret = disk_state_put(&s->base, "format", span_of(&format, 1));
-    if (ret == -EPROTO)
-        err_set(err, ret, "%s was written by a newer kvnode", s->dir);
-    else if (ret < 0)
+        buf_u8(&format, STORE_FORMAT_FLAT);
+        ret = format.err;
+    }
+    if (ret == 0 && (ret = feature_set_in_use(buf_span(&format), listed, &used, err)) < 0)
+        err_wrap(err, ret, "%s", s->dir);
+    else if (ret < 0 || (ret = disk_state_put(&s->base, STATE_FORMAT, buf_span(&format))) < 0)
         err_set(err, ret, "%s: cannot read or write its format: %s", s->dir, strerror(-ret));
-    buf_fini(&text);
+    s->base.features = used;
+    buf_fini(&format);
     return ret;
 }
 
@@ -422,6 +418,8 @@ int store_rocksdb_open(const char *dir, const char *node_id, enum store_fsync mo
     ret = set_aside_refuse(dir, err);
     if (ret == 0)
         ret = data_dir_open(dir, node_id, &s->lock_fd, err);
+    if (ret == 0) /* before anything changes, or is taken for damaged */
+        ret = explain(feature_file_check(dir, &(uint64_t){0}, err), err);
     if (ret == 0)
         ret = open_locked(s, &is_new, &is_lossy, err);
     if (ret < 0) {

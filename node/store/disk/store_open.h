@@ -11,6 +11,7 @@
  *
  * A damaged store is quarantined (set_aside.h) and replaced. -EBADMSG: it is damaged but
  * stays where it is; err says why. Any other failure (rights, space, the device) changes nothing.
+ * That includes a store with a feature that this release lacks (-EPROTO; feature.h).
  *
  * *fresh: the store is new. *distrusted: it may have lost its last acknowledged writes in a power
  * loss, under an fsync mode that allows it, or to a flaw in its log. Every later start reports that

@@ -11,6 +11,7 @@
  *   DIR/swept         no orphans are left        sweeper.c
  *   DIR/damaged*      damaged stores, set aside  set_aside.c
  *   DIR/values/XX/ID  large values, packs        value_file.c
+ *   DIR/db/features   the features in use        feature_file.c
  *   DIR/db            RocksDB, three families:   rocks.c
  *       state   the node's own values, "format", blocks (blocks.h) and expiries (expiries.h)
  *       meta    key -> where the value is (below), then the record. Listings and version reads
@@ -38,7 +39,9 @@
 #include "node/store/data_dir.h"
 #include "node/store/disk/blocks.h"
 #include "node/store/disk/expiries.h"
+#include "node/store/disk/feature_file.h"
 #include "node/store/expiry_row.h"
+#include "node/store/feature.h"
 
 /*
  * After so many tends in a row, WATCH_PERIOD_US apart, the library should have noticed that there
@@ -606,8 +609,11 @@ static int disk_view_get(struct store *base, struct store_iter *view, struct spa
 int disk_state_get(struct store *base, const char *name, struct buf *out)
 {
     struct rocks_slice slice;
-    int err = rocks_get(disk_of(base)->rocks, ROCKS_STATE, span_str(name), &slice);
+    int err;
 
+    if (strcmp(name, STATE_FEATURES) == 0)
+        return feature_file_get(disk_of(base)->dir, out);
+    err = rocks_get(disk_of(base)->rocks, ROCKS_STATE, span_str(name), &slice);
     if (err < 0)
         return err;
     if (slice.bytes.data == NULL)
@@ -617,14 +623,6 @@ int disk_state_get(struct store *base, const char *name, struct buf *out)
     return out->err;
 }
 
-void disk_batch_format(const struct disk *s, struct rocks_batch *batch, uint8_t number)
-{
-    const uint8_t bytes[] = {number, 1};
-
-    rocks_batch_put(batch, ROCKS_STATE, span_str("format"), span_of(bytes, 1 + s->has_compressed),
-                    (struct span){0});
-}
-
 static int write_state(struct disk *s, const char *name, struct span value)
 {
     struct rocks_batch *batch = rocks_batch_new(s->rocks);
@@ -632,10 +630,7 @@ static int write_state(struct disk *s, const char *name, struct span value)
 
     if (batch == NULL)
         return -ENOMEM;
-    if (strcmp(name, "format") == 0 && value.len == 1)
-        disk_batch_format(s, batch, value.data[0]);
-    else
-        rocks_batch_put(batch, ROCKS_STATE, span_str(name), value, (struct span){0});
+    rocks_batch_put(batch, ROCKS_STATE, span_str(name), value, (struct span){0});
     err = rocks_write(batch, true);
     rocks_batch_free(batch);
     return err;
@@ -646,6 +641,8 @@ int disk_state_put(struct store *base, const char *name, struct span value)
     struct disk *s = disk_of(base);
 
     reserve_yield(s->reserve);
+    if (strcmp(name, STATE_FEATURES) == 0)
+        return feature_file_put(s->dir, value);
     return write_state(s, name, value);
 }
 

@@ -18,8 +18,10 @@
 
 #include "common/base/limits.h"
 #include "common/base/log.h"
+#include "node/store/feature.h"
 #include "node/store/redis/redis_note.h"
 #include "node/store/redis/redis_privacy.h"
+#include "node/store/redis/redis_state.h"
 
 #define LOOK_MS 250 /* between two looks whether another process shows itself */
 #define SHOWS_MS 10000
@@ -30,7 +32,7 @@ struct owner {
     bool there;
     char node[NODE_ID_LEN_MAX + 1], run_id[REDIS_RUN_ID_LEN], fsync[16], host[80], pid[16];
     uint64_t store, life, token;
-    uint64_t seq;
+    uint64_t seq, features;
     char session[REDIS_SESSION_LEN];
     bool has_data; /* keys, or values of the node */
     bool lost;     /* somebody noticed that it had lost something */
@@ -44,6 +46,7 @@ struct redis_claim {
     unsigned shows_ms;
     bool (*stopped)(void);
     uint64_t store, life, token;
+    uint64_t features; /* in use when this process took the data */
     bool begun, fresh, distrusted;
     bool taken_over;
     bool unverified_told;
@@ -133,9 +136,29 @@ static void take_owner(struct owner *o, const struct redis_reply *r)
     o->lost = redis_reply_bytes(redis_reply_at(r, 9)).len > 0;
 }
 
+/* list: the field of kvfs:state. Damage to that hash as a whole shows once the store is open. */
+static int take_features(struct owner *o, int64_t format, const struct redis_reply *list,
+                         struct err *err)
+{
+    const uint8_t number = format > 0 && format <= UINT8_MAX ? (uint8_t)format : 0;
+    struct buf names = {0};
+    uint64_t listed = 0;
+    int ret = 0;
+
+    /* A list with a wrong checksum counts as missing, which a raised format does not allow. */
+    if (redis_state_decode(STATE_FEATURES, redis_reply_bytes(list), &names) == -ENOMEM)
+        ret = err_set(err, -ENOMEM, "no memory");
+    if (ret == 0)
+        ret = feature_list_decode(buf_span(&names), &listed, err);
+    if (ret == 0)
+        ret = feature_set_in_use(span_of(&number, 1), listed, &o->features, err);
+    buf_fini(&names);
+    return ret;
+}
+
 static int ask_owner(struct redis_link *l, struct owner *out, struct err *err)
 {
-    struct redis_reply *r[3] = {NULL, NULL, NULL};
+    struct redis_reply *r[4] = {NULL};
     struct owner o = {0};
     int ret = redis_link_add_text(l, "HMGET", "kvfs:owner", "format", "node", "store", "token",
                                   "life", "run_id", "fsync", "host", "pid", "lost", NULL);
@@ -145,9 +168,11 @@ static int ask_owner(struct redis_link *l, struct owner *out, struct err *err)
     if (ret == 0)
         ret = redis_link_add_text(l, "EXISTS", "kvfs:keys", "kvfs:state", "kvfs:loose",
                                   "kvfs:blocks", NULL);
+    if (ret == 0)
+        ret = redis_link_add_text(l, "HMGET", "kvfs:state", STATE_FEATURES, NULL);
     if (ret < 0)
         return err_set(err, ret, "no memory");
-    for (unsigned i = 0; i < 3 && ret == 0; i++)
+    for (unsigned i = 0; i < 4 && ret == 0; i++)
         ret = redis_link_next(l, &r[i], err);
     for (unsigned i = 0; i < 3 && ret == 0; i++)
         if (redis_reply_kind(r[i]) == REDIS_ERROR)
@@ -160,11 +185,11 @@ static int ask_owner(struct redis_link *l, struct owner *out, struct err *err)
         o.seq = seq > 0 ? (uint64_t)seq : 0;
         redis_copy_text(o.session, sizeof(o.session), redis_reply_bytes(redis_reply_at(r[1], 1)));
         o.has_data = redis_reply_number(r[2]) > 0;
-        if (o.there && (format < 1 || format > 3))
-            ret = err_set(err, -EPROTO, "its data was written by a newer kvnode");
+        if (o.there)
+            ret = take_features(&o, format, redis_reply_at(r[3], 0), err);
         *out = o;
     }
-    for (unsigned i = 0; i < 3; i++)
+    for (unsigned i = 0; i < 4; i++)
         redis_reply_free(r[i]);
     return ret;
 }
@@ -324,6 +349,7 @@ static int become(struct redis_claim *c, const struct owner *o, const struct red
 
     c->fresh = !o->there;
     c->store = o->store;
+    c->features = o->features;
     if (err == 0 && c->fresh)
         err = random_u64(&c->store);
     if (o->there && o->life > least)
@@ -490,6 +516,11 @@ bool redis_claim_fresh(const struct redis_claim *c)
 bool redis_claim_distrusted(const struct redis_claim *c)
 {
     return c->distrusted;
+}
+
+uint64_t redis_claim_features(const struct redis_claim *c)
+{
+    return c->features;
 }
 
 bool redis_claim_taken(const struct redis_claim *c)

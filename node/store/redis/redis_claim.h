@@ -42,6 +42,7 @@ int redis_claim_sync(struct redis_claim *c);
 /* As *fresh and *distrusted of store_rocksdb_open(). Known once the first session has begun. */
 bool redis_claim_fresh(const struct redis_claim *c);
 bool redis_claim_distrusted(const struct redis_claim *c);
+uint64_t redis_claim_features(const struct redis_claim *c); /* the set then in use (feature.h) */
 /* True if another process has taken over. There will be no session any more then. */
 bool redis_claim_taken(const struct redis_claim *c);
 uint64_t redis_claim_token(const struct redis_claim *c);

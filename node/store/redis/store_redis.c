@@ -16,7 +16,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "common/host/budgets.h"
 #include "node/store/data_dir.h"
@@ -25,6 +24,7 @@
 #include "node/store/redis/redis_blocks.h"
 #include "node/store/redis/redis_claim.h"
 #include "node/store/redis/redis_iter.h"
+#include "node/store/redis/redis_state.h"
 #include "node/store/redis/redis_values.h"
 #include "node/store/redis/views.h"
 
@@ -518,39 +518,6 @@ static int blocks_list(struct store *base, struct block_ref after, struct block_
 
 /* --- values of the node --------------------------------------------------------------------- */
 
-/* Sums the name as well, so that a value under another's name is damaged. */
-static int state_sum(const char *name, struct span value, uint64_t *out)
-{
-    struct buf all = {0};
-    int err;
-
-    buf_bytes16(&all, span_str(name));
-    buf_add_span(&all, value);
-    err = all.err;
-    *out = hash_xxh3(buf_span(&all));
-    buf_fini(&all);
-    return err;
-}
-
-static int take_state(const char *name, struct span stored, struct buf *out)
-{
-    struct cursor c;
-    struct span value;
-    uint64_t sum;
-    int err;
-
-    if (stored.len < sizeof(sum))
-        return -EBADMSG;
-    value = span_of(stored.data, stored.len - sizeof(sum));
-    c = cursor_of(span_of(stored.data + value.len, sizeof(sum)));
-    err = state_sum(name, value, &sum);
-    if (err == 0 && cursor_u64(&c) != sum)
-        err = -EBADMSG;
-    if (err == 0)
-        buf_add_span(out, value);
-    return err < 0 ? err : out->err;
-}
-
 static int redis_state_get(struct store *base, const char *name, struct buf *out)
 {
     struct span arg = span_str(name);
@@ -560,7 +527,7 @@ static int redis_state_get(struct store *base, const char *name, struct buf *out
     if (err < 0)
         return err;
     if (redis_reply_kind(redis_reply_at(r, 1)) == REDIS_BYTES)
-        err = take_state(name, redis_reply_bytes(redis_reply_at(r, 1)), out);
+        err = redis_state_decode(name, redis_reply_bytes(redis_reply_at(r, 1)), out);
     else
         err = -ENOENT;
     redis_reply_free(r);
@@ -571,13 +538,8 @@ static int redis_state_put(struct store *base, const char *name, struct span val
 {
     struct buf stored = {0};
     struct redis_reply *r;
-    uint64_t sum;
-    int err = state_sum(name, value, &sum);
+    int err = redis_state_encode(name, value, &stored);
 
-    buf_add_span(&stored, value);
-    buf_u64(&stored, sum);
-    if (err == 0)
-        err = stored.err;
     if (err == 0)
         err = redis_pool_run(redis_of(base)->pool, REDIS_STATE_PUT,
                              (struct span[]){span_str(name), buf_span(&stored)}, 2, &r, NULL);
@@ -796,6 +758,7 @@ int store_redis_open(const struct store_redis_opts *opts, struct store **out, bo
         redis_close(&s->base);
         return ret;
     }
+    s->base.features = redis_claim_features(s->claim);
     *fresh = redis_claim_fresh(s->claim);
     *distrusted = redis_claim_distrusted(s->claim);
     *out = &s->base;
