@@ -4,7 +4,6 @@
  * `test_features --use DIR NODE_ID [REDIS_URL]` makes a stopped node's store use "later_a".
  */
 #include <setjmp.h>
-#include <signal.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -20,10 +19,8 @@
 #include "node/store/disk/damaged_db.h"
 #include "node/store/disk/store_open.h"
 #include "node/store/feature.h"
-#include "node/store/redis/store_redis.h"
 #include "node/store/set_aside.h"
-#include "tests/lib/stores/redis_server.h"
-#include "tests/lib/stores/stores.h"
+#include "tests/lib/stores/each_store.h"
 
 static constexpr enum feature LATER_A = FEATURES_MAX - 2;
 static constexpr enum feature LATER_B = FEATURES_MAX - 1;
@@ -85,64 +82,12 @@ static void the_longest_list_leaves_room_for_the_remedy(void **)
 
 /* --- stores ----------------------------------------------------------------------------------- */
 
-enum kind { DISK, REDIS };
-
-struct fixture {
-    enum kind kind;
-    char dir[64];
-    struct redis_server redis;
-    struct redis_url url;
-    struct store *s;
-    struct err why;
-};
-
-/* url NULL: on disk. */
-static int open_store(const char *dir, const char *id, const struct redis_url *url,
-                      struct store **out, struct err *err)
-{
-    struct store_redis_opts opts = {
-        .url = url, .dir = dir, .node_id = id, .mode = STORE_FSYNC_NEVER};
-    bool fresh, distrusted;
-
-    return url != nullptr ? store_redis_open(&opts, out, &fresh, &distrusted, err)
-                          : store_rocksdb_open(dir, id, opts.mode, out, &fresh, &distrusted, err);
-}
-
-static int reopen(struct fixture *f)
-{
-    close_store(&f->s);
-    return open_store(f->dir, "n", f->kind == REDIS ? &f->url : nullptr, &f->s, &f->why);
-}
-
 static int setup(void **state)
 {
-    static const char *const no_sync[] = {"--appendfsync", "no", nullptr};
     struct fixture *f = *state;
-    char path[128];
 
-    assert_non_null(mkdtemp(f->dir));
-    if (f->kind == REDIS) {
-        (void)snprintf(path, sizeof(path), "%s/server", f->dir);
-        redis_server_start(&f->redis, path, no_sync);
-        f->url = redis_server_url(&f->redis);
-    }
     is_later_release = true;
-    assert_int_equal(reopen(f), 0);
-    assert_int_equal(format_assign(f->s, 1, 0), 0);
-    return 0;
-}
-
-static int teardown(void **state)
-{
-    struct fixture *f = *state;
-
-    close_store(&f->s);
-    if (f->kind == REDIS) {
-        redis_server_kill(&f->redis, SIGKILL);
-        redis_url_fini(&f->url);
-    }
-    remove_tree(f->dir);
-    return 0;
+    return each_store_setup(state) < 0 ? -1 : format_assign(f->s, 1, 0);
 }
 
 /* text "": it is absent. */
@@ -269,10 +214,8 @@ static void compression_is_the_second_byte_of_any_format(void **state)
 static uint64_t salvage(struct fixture *f, const char *name)
 {
     char path[128], config[128];
-    struct salvage_opts opts = {.target_dir = path,
-                                .dirs = (const char *[]){f->dir},
-                                .n_dirs = 1,
-                                .open = damaged_db_open};
+    struct salvage_opts opts = {
+        .target_dir = path, .dirs = (const char *[]){f->dir}, .n_dirs = 1, .open = damaged_db_open};
     struct config *cfg;
     uint64_t features;
     FILE *file;
@@ -328,8 +271,7 @@ static int use_in(const char *dir, const char *id, const char *redis)
     return err < 0;
 }
 
-#define FIXTURE(k) (&(struct fixture){.kind = (k), .dir = "/tmp/test-features-XXXXXX"})
-#define IN(k, test) ((struct CMUnitTest){#k ": " #test, test, setup, teardown, FIXTURE(k)})
+#define IN(k, test) IN_STORE(k, test, setup)
 #define IN_BOTH(test) IN(DISK, test), IN(REDIS, test)
 
 int main(int argc, char **argv)

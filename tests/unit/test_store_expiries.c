@@ -1,6 +1,5 @@
 /* test_store_expiries.c - the index of expiries in every kind of store. */
 #include <setjmp.h>
-#include <signal.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -10,73 +9,14 @@
 #include "common/proto/key_class.h"
 #include "common/proto/record.h"
 #include "node/replica/expiries.h"
-#include "node/store/disk/store_open.h"
 #include "node/store/expiry_row.h"
-#include "node/store/redis/store_redis.h"
-#include "tests/lib/stores/redis_server.h"
+#include "tests/lib/stores/each_store.h"
 #include "tests/lib/unit/replica_rig.h"
 #include "tests/lib/rng.h"
-#include "tests/lib/stores/stores.h"
 
 #define N_KEYS 20U
 #define N_TIMES 6
 #define TIME_STEP INT64_C(0x7fffff0001) /* changes bytes at both ends */
-
-enum kind { MEMORY, DISK, REDIS };
-
-struct fixture {
-    enum kind kind;
-    char dir[64];
-    struct redis_server redis;
-    struct redis_url url;
-    struct store *s;
-};
-
-/* Opens the store, or closes and opens it. One in memory stays as it is. */
-static void reopen(struct fixture *f)
-{
-    struct store_redis_opts opts = {
-        .url = &f->url, .dir = f->dir, .node_id = "n", .mode = STORE_FSYNC_NEVER};
-    bool fresh, distrusted;
-    struct err err;
-
-    if (f->kind == MEMORY)
-        return;
-    close_store(&f->s);
-    if ((f->kind == REDIS
-             ? store_redis_open(&opts, &f->s, &fresh, &distrusted, &err)
-             : store_rocksdb_open(f->dir, "n", opts.mode, &f->s, &fresh, &distrusted, &err)) < 0)
-        fail_msg("%s", err.msg);
-}
-
-static int setup(void **state)
-{
-    static const char *const no_sync[] = {"--appendfsync", "no", NULL};
-    struct fixture *f = *state;
-    char path[128];
-
-    assert_non_null(mkdtemp(f->dir));
-    if (f->kind == REDIS) {
-        (void)snprintf(path, sizeof(path), "%s/server", f->dir);
-        redis_server_start(&f->redis, path, no_sync);
-        f->url = redis_server_url(&f->redis);
-    } else if (f->kind == MEMORY) {
-        assert_int_equal(store_memory_open(&f->s), 0);
-    }
-    reopen(f);
-    return 0;
-}
-
-static int teardown(void **state)
-{
-    struct fixture *f = *state;
-
-    close_store(&f->s);
-    redis_server_kill(&f->redis, SIGKILL);
-    redis_url_fini(&f->url);
-    remove_tree(f->dir);
-    return 0;
-}
 
 static void put(struct store *s, struct span key, int64_t expires_ns)
 {
@@ -143,7 +83,7 @@ static void the_index_follows_puts_and_drops(void **state)
         else
             put(f->s, span_of(&name, 1), model[i]);
         if (step % 100 == 0)
-            reopen(f);
+            assert_int_equal(reopen(f), 0);
         assert_agrees(f->s, model, TIME_STEP * (int64_t)rng_between(&rng, 1, N_TIMES));
     }
 }
@@ -197,8 +137,7 @@ static void a_replica_drops_a_row_only_if_the_record_disowns_it(void **state)
     buf_fini(&row);
 }
 
-#define FIXTURE(k) (&(struct fixture){.kind = (k), .dir = "/tmp/test-store-expiries-XXXXXX"})
-#define IN(k, test) ((struct CMUnitTest){#k ": " #test, test, setup, teardown, FIXTURE(k)})
+#define IN(k, test) IN_STORE(k, test, each_store_setup)
 #define IN_ALL(test) IN(MEMORY, test), IN(DISK, test), IN(REDIS, test)
 
 int main(void)
