@@ -102,9 +102,10 @@ class Site(Mixed):
         self.data_dir(1).symlink_to(system.root / "var/lib/kvfs/node-1")
 
     def command(self, i, extra=()):
+        is_open = "env", "KVNODE_OPEN=1"  # for the mount of another user
         if i != 1:
-            return super().command(i, extra)
-        return [*self.system.prefix, "env", "KVNODE_OPEN=1",  # for the mount of another user
+            return [*is_open, *super().command(i, extra)]
+        return [*self.system.prefix, *is_open,
                 "kvnode", "--config", CONFIG, "--id", "node-1", "--data", "/var/lib/kvfs/node-1"]
 
     def fill(self):
