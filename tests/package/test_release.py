@@ -120,7 +120,8 @@ class Site(Mixed):
         return expected
 
     def mount_in_system(self):
-        self.system.sh(f"mount -t fuse.kvfs -o hard,restart {CONFIG} /mnt/kv")
+        # Only for 0.11.0: without default_permissions its mount cannot be reloaded.
+        self.system.sh(f"mount -t fuse.kvfs -o hard,restart,default_permissions {CONFIG} /mnt/kv")
 
     def versions(self):
         return [self.http("GET", "/health").json()["version"], self.system.sh("cat /mnt/kv/.kvfs/version")]
