@@ -9,6 +9,7 @@
 #define KVFS_NODE_REPAIR_COMPARISON_H
 
 #include "node/repair/bulk_copy.h"
+#include "node/replica/tables/pass_request.h"
 
 struct comparison;
 
@@ -16,6 +17,7 @@ struct comparison;
 struct comparisons {
     unsigned n;
     uint64_t n_done;
+    struct pass_request request;    /* for one with each peer */
     struct comparison *copying;     /* one at a time, or a key would be copied from each peer */
     struct bulk_copy_counts counts; /* by that one */
 };
@@ -53,6 +55,8 @@ bool comparison_is_behind(const struct comparison *c);
 uint64_t comparison_n_behind(const struct comparison *c);
 /* Of that one, too: enters its first failures in the peer's copies, without waiting for its end. */
 void comparison_note_missed(struct comparison *c);
+/* The last request that preceded a comparison after which no key was missing. */
+uint64_t comparison_served(const struct comparison *c);
 uint64_t comparison_ended_us(const struct comparison *c); /* monotonic: last completed; 0: never */
 uint64_t comparison_same_us(const struct comparison *c); /* wall clock: last found the same; 0 */
 

@@ -22,6 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/minmax.h"
 #include "common/client/round/prober.h"
 #include "node/repair/comparison.h"
 #include "node/repair/dead_scan.h"
@@ -124,6 +125,23 @@ static void publish_copies_locked(struct repair *rp)
         rp->progress.n_missing = copies_n_missing(rp->copies, rp->n_copies, rp->layout->ring);
 }
 
+/* Nothing is compared during a recovery or a move. */
+static void serve_requests(struct repair *rp)
+{
+    struct pass_request *request = &rp->comparisons.request;
+
+    if (rp->driver == NULL || rp->layout->next != NULL)
+        return;
+    pass_begin(request);
+    for (unsigned i = 0; i < rp->n_peers; i++) {
+        const struct comparison *c = rp->part.peers[i].comparison;
+
+        if (c != NULL)
+            request->serving = min_u64(request->serving, comparison_served(c));
+    }
+    pass_end(request);
+}
+
 static void publish(void *arg)
 {
     struct repair *rp = arg;
@@ -153,6 +171,7 @@ static void publish(void *arg)
     rp->progress = p;
     publish_copies_locked(rp);
     pthread_mutex_unlock(&rp->lock);
+    serve_requests(rp);
 }
 
 void repair_get_progress(struct repair *rp, struct repair_progress *out)
@@ -447,6 +466,17 @@ void repair_on_hello(struct repair *rp, unsigned node, const struct hello_result
 void repair_indexed(struct repair *rp)
 {
     compare_all(rp);
+}
+
+struct pass_request *repair_request(struct repair *rp)
+{
+    return &rp->comparisons.request;
+}
+
+void repair_asked(struct repair *rp)
+{
+    compare_all(rp);
+    serve_requests(rp);
 }
 
 void repair_layout_proposed(struct repair *rp)

@@ -13,6 +13,7 @@
 #include "common/client/client.h"
 #include "node/repair/copies.h"
 #include "node/replica/replica.h"
+#include "node/replica/tables/pass_request.h"
 
 struct repair;
 
@@ -52,6 +53,9 @@ void repair_free(struct repair *rp); /* idle after repair_stop(), or its loop ne
 void repair_on_hello(struct repair *rp, unsigned node, const struct hello_result *res);
 /* replica_index() has succeeded: compares with all peers at once. */
 void repair_indexed(struct repair *rp);
+/* A pass is a comparison with each peer. Any thread; call repair_asked() after a request. */
+struct pass_request *repair_request(struct repair *rp);
+void repair_asked(struct repair *rp);
 /* The replica has reported LAYOUT_PROPOSED. */
 void repair_layout_proposed(struct repair *rp);
 /* Has this key healed: its record or value is damaged on this node. Copies the key. */

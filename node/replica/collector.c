@@ -52,6 +52,7 @@ struct collector {
     struct store *store;
     unsigned batch;
     _Atomic uint64_t full_until_us, n_refusals;
+    struct pass_request request;
 
     pthread_mutex_t lock; /* held for a step; protects all below */
     enum phase phase;
@@ -121,6 +122,7 @@ static int begin_cycle(struct collector *c)
     int n = c->store->ops->blocks_list(c->store, BLOCK_HOLE, &first, 1);
 
     c->busy_us = 0;
+    pass_begin(&c->request);
     if (n <= 0)
         return n < 0 ? n : CYCLE_DONE;
     buf_clear(&c->last_key);
@@ -231,6 +233,8 @@ static int compact_step(struct collector *c)
         leases_collect_later(c->r->leases);
     if (more <= 0) {
         c->has_finished = c->last_err == 0;
+        if (c->has_finished)
+            pass_end(&c->request);
         TRANSITION(transitions, c->phase, IDLE);
     }
     return 0;
@@ -279,6 +283,11 @@ static bool decide_to_walk(struct collector *c, uint64_t now_us)
 
 static bool may_begin(struct collector *c, uint64_t now_us)
 {
+    /* A request skips the rest, except after a cycle that has failed. */
+    if (pass_is_wanted(&c->request) && !is_resting(c, c->last_err < 0 ? now_us : UINT64_MAX)) {
+        leases_collect_now(c->r->leases);
+        return true;
+    }
     return collector_disk_is_full(c) ||
            (!is_resting(c, now_us) && leases_want_cycle(c->r->leases) && decide_to_walk(c, now_us));
 }
@@ -396,6 +405,11 @@ int replica_collect(struct replica *r, struct bg_step *step)
     pthread_mutex_unlock(&c->lock);
     step->n_done = r->blocks.n_collected;
     return result;
+}
+
+struct pass_request *replica_collect_request(struct replica *r)
+{
+    return &r->collector->request;
 }
 
 void collector_reclaim(struct collector *c)

@@ -1,11 +1,12 @@
 /*
  * collector.h - drops the blocks that no record, lease or pin reaches. Private to the replica;
- * replica_collect() drives it.
+ * replica_collect() drives it, and its caller may ask for a cycle.
  */
 #ifndef KVFS_NODE_REPLICA_COLLECTOR_H
 #define KVFS_NODE_REPLICA_COLLECTOR_H
 
 #include "node/replica/replica.h"
+#include "node/replica/tables/pass_request.h"
 
 struct collector;
 
@@ -22,5 +23,7 @@ bool collector_disk_is_full(const struct collector *c);
 void collector_reclaim(struct collector *c);
 /* The same for a mount that is about to refuse a write, unless plenty of room is left here. */
 void collector_reclaim_if_low(struct collector *c);
+
+struct pass_request *replica_collect_request(struct replica *r);
 
 #endif

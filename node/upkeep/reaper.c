@@ -44,6 +44,7 @@ struct range {
 struct reaper {
     struct reaper_opts opts;
     _Atomic uint64_t n_dropped;
+    struct pass_request request;
 
     struct buf pos;      /* of the pass; empty: none is under way */
     uint64_t pass_us;    /* the next one begins no sooner */
@@ -170,7 +171,9 @@ static bool begin_pass(struct reaper *r)
     uint64_t n = digests != NULL ? digests_n_keys(digests, KEY_TOMBSTONE) : 0, now = now_us(r);
 
     r->pass_us = now + r->opts.age_us / PASSES_PER_AGE;
-    if (!walk_is_due(replica_walk_cost(r->opts.replica), walk_cost(n * KEYS_PER_TOMBSTONE, 0),
+    pass_begin(&r->request);
+    if (!pass_is_wanted(&r->request) &&
+        !walk_is_due(replica_walk_cost(r->opts.replica), walk_cost(n * KEYS_PER_TOMBSTONE, 0),
                      r->walked_us, now))
         return false;
     r->walked_us = now;
@@ -264,7 +267,9 @@ static uint64_t next_find_us(const struct reaper *r)
 {
     if (r->pos.len > 0)
         return r->find_us;
-    return list_empty(&r->resting) ? max_u64(r->find_us, r->pass_us) : UINT64_MAX;
+    if (!list_empty(&r->resting))
+        return UINT64_MAX;
+    return pass_is_wanted(&r->request) ? r->find_us : max_u64(r->find_us, r->pass_us);
 }
 
 int reaper_step(struct reaper *r, struct bg_step *step)
@@ -290,12 +295,16 @@ int reaper_step(struct reaper *r, struct bg_step *step)
         return next != NULL || r->pos.len > 0 ? BG_WORKING : BG_IDLE;
     }
     step->n_done = r->n_dropped;
+    if (err < 0)
+        pass_spoil(&r->request);
     if (r->n_drops_left > 0) {
         step->pause_us = AGAIN_US;
         return BG_WORKING;
     }
     put_down(r);
     step->has_finished = r->pos.len == 0 && list_empty(&r->resting);
+    if (step->has_finished)
+        pass_end(&r->request);
     if (err < 0)
         step->pause_us = FAILED_US;
     else if (replica_is_busy(r->opts.replica))
@@ -327,6 +336,11 @@ void reaper_free(struct reaper *r)
     put_down(r);
     buf_fini(&r->pos);
     free(r);
+}
+
+struct pass_request *reaper_request(struct reaper *r)
+{
+    return &r->request;
 }
 
 uint64_t reaper_n_dropped(const struct reaper *r)

@@ -8,6 +8,7 @@
 #include "common/base/bg_task.h"
 #include "common/cluster/cluster.h"
 #include "node/replica/replica.h"
+#include "node/replica/tables/pass_request.h"
 
 struct reaper;
 
@@ -28,6 +29,7 @@ struct reaper *reaper_new(const struct reaper_opts *opts); /* NULL: out of memor
 void reaper_free(struct reaper *r);                        /* accepts NULL */
 /* Blocks on the disk and the cluster. */
 int reaper_step(struct reaper *r, struct bg_step *step);
+struct pass_request *reaper_request(struct reaper *r);
 uint64_t reaper_n_dropped(const struct reaper *r); /* any thread */
 
 #endif

@@ -178,13 +178,24 @@ static uint64_t sleep_us(const struct scrub *s)
     return s->opts.period_us - min_u64(age_us, s->opts.period_us);
 }
 
+static void forget_pass(struct scrub *s)
+{
+    s->pass_bytes = 0;
+    scrub_pass_fini(&s->pass);
+    s->has_saved_bound = false;
+}
+
 static int verify(struct scrub *s, struct bg_step *step)
 {
     struct scrub_result res = {0};
     uint64_t old = s->opts.old_counter(s->opts.arg), now = mono_us(s);
     int err;
 
-    step->pause_us = sleep_us(s);
+    if (pass_is_due(&s->request)) {
+        forget_pass(s);
+        pass_begin(&s->request);
+    }
+    step->pause_us = pass_is_wanted(&s->request) ? 0 : sleep_us(s);
     if (step->pause_us > 0)
         return BG_IDLE;
     if (s->pass.pos.len == 0)
@@ -200,7 +211,9 @@ static int verify(struct scrub *s, struct bg_step *step)
     s->n_keys += res.n_keys;
     step->n_done = s->n_keys;
     if (!res.done) {
-        step->pause_us = rest_us(s, res.n_bytes, mono_us(s) - now);
+        uint64_t step_us = mono_us(s) - now;
+
+        step->pause_us = pass_is_wanted(&s->request) ? step_us : rest_us(s, res.n_bytes, step_us);
         if (now - s->saved_us >= min_u64(s->opts.period_us / SAVES_PER_PERIOD, SAVE_EVERY_MAX_US))
             save(s);
         return BG_WORKING;
@@ -209,11 +222,11 @@ static int verify(struct scrub *s, struct bg_step *step)
     s->n_passes++;
     step->has_finished = true;
     s->size = max_u64(s->pass_bytes, STEP_BYTES);
-    s->pass_bytes = 0;
-    scrub_pass_fini(&s->pass);
-    s->has_saved_bound = false;
+    forget_pass(s);
     save(s);
-    step->pause_us = s->due_us - min_u64(mono_us(s), s->due_us);
+    pass_end(&s->request);
+    if (!pass_is_wanted(&s->request))
+        step->pause_us = s->due_us - min_u64(mono_us(s), s->due_us);
     return BG_IDLE;
 }
 

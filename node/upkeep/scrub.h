@@ -11,6 +11,7 @@
 
 #include "common/base/bg_task.h"
 #include "node/replica/replica.h"
+#include "node/replica/tables/pass_request.h"
 
 /* All callbacks run within a step, must not block for long, and get arg. */
 struct scrub_opts {
@@ -39,6 +40,7 @@ struct scrub {
     struct scrub_opts opts;
     _Atomic bool indexed; /* any thread may clear it: the next step counts the digests anew */
     _Atomic uint64_t n_passes, last_us, n_keys, n_bytes, n_damaged;
+    struct pass_request request; /* restarts the pass, which then hardly pauses */
     uint64_t first_us; /* wall clock: when the first pass over this store began */
     uint64_t saved_us; /* when the progress was last stored */
 

@@ -10,6 +10,7 @@
 #include "common/base/json.h"
 #include "common/cluster/cluster.h"
 #include "node/replica/replica.h"
+#include "node/replica/tables/pass_request.h"
 
 struct snapshot_tasks;
 
@@ -43,5 +44,6 @@ struct snapshot_tasks_report {
 struct snapshot_tasks_report snapshot_tasks_report(struct snapshot_tasks *st); /* any thread */
 /* Adds an object: by name, what each snapshot within the scope holds alone. Any thread. */
 void snapshot_tasks_sole_json(struct snapshot_tasks *st, struct json *j, struct span scope);
+struct pass_request *snapshot_tasks_request(struct snapshot_tasks *st); /* of the follower */
 
 #endif

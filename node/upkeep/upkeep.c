@@ -6,11 +6,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 #include "common/client/journal/journal.h"
 #include "common/proto/key_class.h"
+#include "node/replica/collector.h"
 #include "node/upkeep/cleanup.h"
 #include "node/upkeep/quota_sync.h"
 #include "node/upkeep/reaper.h"
@@ -63,6 +65,7 @@ struct upkeep {
     struct repair *repair;
     _Atomic(struct cluster *) cluster; /* set by upkeep_start(), while other threads run already */
     _Atomic unsigned n_notes;
+    _Atomic uint64_t run; /* see struct pass_count; 0 until somebody needs it */
 
     struct bg_task tasks[N_TASKS];
     struct waiter *waiters[N_TASKS]; /* of their calls to the cluster */
@@ -77,13 +80,14 @@ struct upkeep {
     struct redating redating;
     struct expirer expirer;
     struct quota_sync quota_sync;
+    struct pass_request expire_request, quotas_request;
     struct rehoming rehoming;
     struct backup_cache *backups;
 };
 
 /* --- from other threads to the loop ----------------------------------------------------------- */
 
-enum note_kind { NOTE_INDEXED, NOTE_DAMAGED, NOTE_TOMBSTONE, NOTE_LAYOUT };
+enum note_kind { NOTE_INDEXED, NOTE_DAMAGED, NOTE_TOMBSTONE, NOTE_LAYOUT, NOTE_ASKED };
 
 struct note {
     struct loop_job job;
@@ -117,6 +121,9 @@ static void take_note(struct loop_job *job)
         break;
     case NOTE_LAYOUT:
         repair_layout_proposed(n->up->repair);
+        break;
+    case NOTE_ASKED:
+        repair_asked(n->up->repair);
         break;
     }
     note_free(n);
@@ -414,9 +421,8 @@ static struct op *start_expiring(struct client *c, void *batch, op_done_fn *done
 }
 
 /* A key that is left will be found again. */
-static int expire(void *arg, struct bg_step *step)
+static int expire_due(struct upkeep *up, struct bg_step *step)
 {
-    struct upkeep *up = arg;
     struct expire_batch *batch = &up->expirer.batch;
     int err;
 
@@ -433,14 +439,38 @@ static int expire(void *arg, struct bg_step *step)
     return err < 0 ? err : BG_WORKING;
 }
 
+static int expire(void *arg, struct bg_step *step)
+{
+    struct upkeep *up = arg;
+    int result;
+
+    if (up->expirer.own.pos.len == 0)
+        pass_begin(&up->expire_request);
+    result = expire_due(up, step);
+    if (result < 0)
+        pass_spoil(&up->expire_request);
+    else if (step->has_finished)
+        pass_end(&up->expire_request);
+    return result;
+}
+
 static int collect(void *up, struct bg_step *step)
 {
     return replica_collect(((struct upkeep *)up)->replica, step);
 }
 
-static int follow_quotas(void *up, struct bg_step *step)
+static int follow_quotas(void *arg, struct bg_step *step)
 {
-    return quota_sync_step(&((struct upkeep *)up)->quota_sync, step);
+    struct upkeep *up = arg;
+    int result;
+
+    pass_begin(&up->quotas_request);
+    if (pass_is_wanted(&up->quotas_request))
+        up->quota_sync.is_stale = true;
+    result = quota_sync_step(&up->quota_sync, step);
+    if (step->has_finished)
+        pass_end(&up->quotas_request);
+    return result;
 }
 
 static int follow_backups(void *arg, struct bg_step *step)
@@ -551,6 +581,46 @@ static void watch_tasks(struct upkeep *up)
     up->task_times =
         (struct task_times){up->opts.store, N_TASKS, up->tasks, types, .limits_us = limits_us};
     task_times_load(&up->task_times);
+}
+
+/* --- passes on request ------------------------------------------------------------------------ */
+
+static struct pass_request *request_of(struct upkeep *up, unsigned task)
+{
+    struct pass_request *requests[N_TASKS] = {
+        [SCRUB] = &up->scrub.request,
+        [SNAPSHOTS] = snapshot_tasks_request(up->snapshot_tasks),
+        [REAP] = reaper_request(up->reaper),
+        [EXPIRE] = &up->expire_request,
+        [COLLECT] = replica_collect_request(up->replica),
+        [QUOTAS] = &up->quotas_request,
+        [REPAIR] = repair_request(up->repair),
+    };
+
+    return task < N_TASKS ? requests[task] : NULL;
+}
+
+int upkeep_passes(struct upkeep *up, struct span task, bool asks, struct pass_count *out)
+{
+    struct pass_request *request;
+    uint64_t run = up->run;
+    unsigned i = 0;
+
+    if (up->cluster == NULL || (run == 0 && getrandom(&run, sizeof(run), 0) != sizeof(run)))
+        return -EAGAIN;
+    (void)atomic_compare_exchange_strong(&up->run, &(uint64_t){0}, run | 1);
+    while (i < N_TASKS && !span_eq(task, span_str(types[i].name)))
+        i++;
+    request = request_of(up, i);
+    if (request == NULL)
+        return -ENOENT;
+    *out = (struct pass_count){.run = up->run, .served = request->served};
+    out->asked = asks ? ++request->asked : request->asked;
+    if (asks && i == REPAIR)
+        post_note(up, NOTE_ASKED, span_of(NULL, 0), BALLOT_NONE);
+    else if (asks)
+        bg_task_wake(&up->tasks[i]);
+    return 0;
 }
 
 /* --- life ------------------------------------------------------------------------------------- */

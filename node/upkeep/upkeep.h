@@ -51,4 +51,11 @@ struct snapshot_tasks *upkeep_snapshot_tasks(struct upkeep *up); /* NULL before 
 const struct expirer *upkeep_expirer(const struct upkeep *up);   /* for its counters */
 struct backup_cache *upkeep_backups(struct upkeep *up);
 
+struct pass_count {
+    uint64_t run;           /* random; the numbers begin anew when it changes */
+    uint64_t asked, served; /* as in struct pass_request */
+};
+/* Asks the task for a pass, or only counts. 0, -ENOENT if it has no passes, or -EAGAIN. */
+int upkeep_passes(struct upkeep *up, struct span task, bool asks, struct pass_count *out);
+
 #endif

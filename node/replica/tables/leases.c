@@ -226,6 +226,13 @@ void leases_collect_later(struct leases *l)
     pthread_mutex_unlock(&l->lock);
 }
 
+void leases_collect_now(struct leases *l)
+{
+    pthread_mutex_lock(&l->lock);
+    l->garbage_us = 0;
+    pthread_mutex_unlock(&l->lock);
+}
+
 size_t leases_count(struct leases *l)
 {
     size_t n;

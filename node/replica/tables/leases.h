@@ -51,6 +51,7 @@ void leases_retire(struct leases *l, struct block_ref root);
 void leases_hold(struct leases *l, struct block_ref ref);
 /* There may be garbage that no lease stands for: makes a cycle due within a lease time. */
 void leases_collect_later(struct leases *l);
+void leases_collect_now(struct leases *l); /* but not before the grace after a start has ended */
 size_t leases_count(struct leases *l);
 
 /* --- for the collector ------------------------------------------------------------------------ */
