@@ -4,6 +4,7 @@
  *   archive/    the file format of backups
  *   base/       the command line, output, other programs, the connection to the cluster
  *   status/     surveys the nodes, and diagnoses what they report
+ *   wait/       repeats surveys, and asks for passes of tasks, until a goal is reached
  *   watch/      follows the change feed, and confirms each change with a quorum
  *   backup/     keeps a window of calls under way, and moves values by download and upload
  *   snapshot/   edits the catalog; a restore compares a cut with a snapshot, and rolls keys back

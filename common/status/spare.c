@@ -35,12 +35,17 @@ static bool is_proven(const struct node_report *reports, unsigned a, unsigned b)
            (now == 0 || (c->state == COMPARED_COMPLETE && now == c->difference));
 }
 
+bool spare_is_shown(const struct node_report *reports, unsigned a, unsigned b)
+{
+    return reports[a].copies[b].trend == TREND_EQUAL || is_proven(reports, a, b);
+}
+
 /* Where digests cannot tell, a's comparisons decide. */
 static bool holds_all(const struct node_report *reports, unsigned a, unsigned b)
 {
     const struct copies_report *c = &reports[a].copies[b];
 
-    if (c->trend == TREND_EQUAL || is_proven(reports, a, b))
+    if (spare_is_shown(reports, a, b))
         return true;
     if (reports[a].behind > 0 || reports[a].missing > 0)
         return false;

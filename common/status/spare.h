@@ -16,6 +16,8 @@ int spare_find(const struct layout *l, const struct node_report *reports, bool *
 bool spare_is_refusing(const struct layout *l, const struct node_report *reports, unsigned node);
 /* Finds such a node. False: there is none. */
 bool spare_find_refusing(const struct layout *l, const struct node_report *reports, unsigned *node);
+/* True if the digests alone show that a holds all that b held at the first survey. */
+bool spare_is_shown(const struct node_report *reports, unsigned a, unsigned b);
 /* Finds two nodes that are up, but not known to hold the same. False: there are none. */
 bool spare_find_unequal(const struct layout *l, const struct node_report *reports,
                         unsigned pair[2]);

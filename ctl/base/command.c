@@ -28,8 +28,8 @@ static const struct cli_option globals[N_GLOBALS + 1] = {
                         .value = "FILE",
                         .fallback = "`auth.token_file` in the configuration",
                         .help = "Read the access token from this file.",
-                        .details = "Where the default cannot be read, `status`, `config` and `ring "
-                                   "status` use the node's token or `mount.token`."},
+                        .details = "Where the default cannot be read, `status`, `wait`, `config` "
+                                   "and `ring status` use the node's token or `mount.token`."},
     [OPT_JSON] = {.name = "json", .help = "Print JSON instead of text."},
     [OPT_HELP] = {.name = "help", .letter = 'h', .help = "Print the help of kvctl, or of COMMAND."},
     [OPT_VERSION] = {.name = "version", .help = "Print the version."},

@@ -2,17 +2,14 @@
 #include "ctl/ring/transition.h"
 
 #include <inttypes.h>
-#include <poll.h>
 
 #include "common/base/clock.h"
-#include "common/base/minmax.h"
 #include "common/base/quantity.h"
 #include "common/cluster/peers.h"
 #include "common/status/diagnosis.h"
+#include "ctl/base/polling.h"
 #include "ctl/status/survey.h"
 
-#define POLL_MIN_MS 50u
-#define POLL_MAX_MS 1000u
 #define LOG_INTERVAL_US 10000000u /* between progress lines, unless on a terminal */
 #define ESTIMATE_AFTER_US 1000000u
 #define KEY_COST 8192 /* copying a key takes about as long as copying this many bytes */
@@ -207,7 +204,7 @@ static void format_estimate(char *out, size_t cap, double part, double left_s)
         snprintf(out, cap, ", %d%%, about %.1f h left", percent, left_s / 3600);
 }
 
-static void show_progress(struct meter *m, const struct survey *s)
+static struct err measure(struct meter *m, const struct survey *s)
 {
     struct phase_progress p = total_progress(s);
     uint64_t now = clock_awake_us(), done = p.bytes_done + KEY_COST * p.keys_done;
@@ -222,35 +219,49 @@ static void show_progress(struct meter *m, const struct survey *s)
         format_estimate(estimate, sizeof(estimate), (double)done / (double)total,
                         (double)(total - done) / per_s);
     }
-    if (output_is_interactive()) {
-        output_redraw(describe(s, estimate).msg);
-    } else if (now >= m->log_due_us) {
+    if (!output_is_interactive() && now >= m->log_due_us) {
         output_warn("%s", describe(s, estimate).msg);
         m->log_due_us = now + LOG_INTERVAL_US;
     }
+    return describe(s, estimate);
+}
+
+int transition_look(const struct survey *s, const struct layout *begun, struct err *err)
+{
+    if (!has_ended(s, begun))
+        return err_set(err, -EAGAIN, "%s", describe(s, "").msg);
+    if (ring_fingerprint(s->layout->ring) != destination(begun))
+        return err_set(err, -ECANCELED, "the change was %s",
+                       s->layout->aborted ? "aborted" : "superseded by another");
+    return 0;
+}
+
+struct follower {
+    struct ctl *ctl;
+    const struct layout *begun;
+    struct survey *survey;
+    struct meter meter;
+};
+
+static int follow(void *arg, struct err *err)
+{
+    struct follower *f = arg;
+    struct err why = {0};
+    int rc = survey_require(f->ctl, f->survey, &why);
+
+    if (rc < 0 && rc != -EHOSTDOWN)
+        return err_set(err, rc, "the change continues, but its progress is unavailable: %s",
+                       why.msg);
+    rc = rc == 0 ? transition_look(f->survey, f->begun, err) : -EAGAIN;
+    if (rc == -EAGAIN)
+        *err = measure(&f->meter, f->survey);
+    return rc;
 }
 
 int transition_wait(struct ctl *ctl, const struct layout *begun, struct amount expected,
                     struct survey *s, struct err *err)
 {
     struct meter meter = {.expected = (uint64_t)(expected.bytes + KEY_COST * expected.keys)};
-    struct err why = {0};
-    int rc;
 
-    for (uint64_t ms = POLL_MIN_MS;; ms = min_u64(ms + ms / 10, POLL_MAX_MS)) {
-        rc = survey_require(ctl, s, &why);
-        if (rc == 0 ? has_ended(s, begun) : rc != -EHOSTDOWN)
-            break;
-        show_progress(&meter, s);
-        poll(NULL, 0, (int)ms);
-    }
-    if (output_is_interactive())
-        output_redraw("");
-    if (rc < 0)
-        return err_set(err, rc, "the change continues, but its progress is unavailable: %s",
-                       why.msg);
-    if (ring_fingerprint(s->layout->ring) != destination(begun))
-        return err_set(err, -ECANCELED, "the change was %s",
-                       s->layout->aborted ? "aborted" : "superseded by another");
-    return 0;
+    return polling_run(follow, &(struct follower){ctl, begun, s, meter}, POLLING_FOREVER, err);
 }

@@ -11,6 +11,8 @@
  */
 int transition_wait(struct ctl *ctl, const struct layout *begun, struct amount expected,
                     struct survey *s, struct err *err);
+/* One look of that wait, without an estimate. 0, -ECANCELED, or -EAGAIN with what is missing. */
+int transition_look(const struct survey *s, const struct layout *begun, struct err *err);
 
 /* These two say what the cluster waits for, and which members of `begun` may be switched off. */
 void transition_print(const struct survey *s, const struct layout *begun);

@@ -52,6 +52,8 @@ REQUESTS = [
     ("GET /usage?prefix=team/", VALID),
     ("GET /usage?prefix=other/", READERS),
     ("GET /admin/layout", ADMINS),
+    ("GET /passes/scrub", ADMINS),
+    ("POST /passes/expire", ADMINS),
     ("GET /activity", ADMINS),
     ("GET /activity/log", ADMINS),
     ("GET /activity/overview", ADMINS),

@@ -1,0 +1,35 @@
+/* polling.c - the pauses grow, so that they add about 5 % to a wait of any length. */
+#include "ctl/base/polling.h"
+
+#include <errno.h>
+#include <poll.h>
+
+#include "common/base/clock.h"
+#include "common/base/minmax.h"
+#include "ctl/base/output.h"
+
+#define PAUSE_MIN_MS 20U
+#define PAUSE_MAX_MS 1000U
+
+int polling_run(look_fn *look, void *arg, uint64_t deadline_us, struct err *err)
+{
+    bool is_shown = output_is_interactive();
+    struct err why = {0};
+    int rc;
+
+    for (uint64_t ms = PAUSE_MIN_MS;; ms = min_u64(ms + ms / 20, PAUSE_MAX_MS)) {
+        uint64_t now_us;
+
+        rc = look(arg, &why);
+        now_us = clock_awake_us();
+        if (rc != -EAGAIN || now_us >= deadline_us)
+            break;
+        if (is_shown)
+            output_redraw(why.msg);
+        (void)poll(NULL, 0, (int)min_u64(ms, (deadline_us - now_us) / 1000 + 1));
+        why.msg[0] = '\0';
+    }
+    if (is_shown)
+        output_redraw("");
+    return rc < 0 ? err_set(err, rc, "%s", why.msg) : rc;
+}
