@@ -19,7 +19,7 @@ LAYERS = {
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
     "ctl": ["archive", "base", "status", "watch", "write", "backup", "usage", "activity", "snapshot", "tree", "ring",
-            "security", "deploy", "failover", "offsite", "offsite/job", "offsite/restore", ""],
+            "wait", "security", "deploy", "failover", "offsite", "offsite/job", "offsite/restore", ""],
     "csi": ["base", "grpc", "host", "kube", "plugin", "provisioner", "volumes"],
 }
 

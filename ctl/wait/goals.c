@@ -204,8 +204,10 @@ static int check_stoppable(struct pursuit *p, struct err *err)
     int rc;
 
     if (p->begun != NULL && l->target == NULL && n_copies <= ring_majority(l->ring))
-        return err_set(err, -EINVAL, "no node can be spared with %u cop%s of each key; try "
-                       "'kvctl wait repaired'", n_copies, n_copies == 1 ? "y" : "ies");
+        return err_set(err, -EINVAL,
+                       "no node can be spared with %u cop%s of each key; try "
+                       "'kvctl wait repaired'",
+                       n_copies, n_copies == 1 ? "y" : "ies");
     rc = diagnosis_init(&d, l, p->survey.reports, time(NULL));
     for (unsigned i = 0; rc == 0 && !d.may_stop_any && i < l->n_nodes; i++)
         if (counts(p, i) && !d.may_stop[i])

@@ -6,7 +6,8 @@
 #include "ctl/wait/passes.h"
 
 #define GOAL_DEFAULT "stoppable"
-#define GOAL_NAMES "stoppable started repaired ring collect expire quotas reap repair scrub snapshots"
+#define GOAL_NAMES                                                                                 \
+    "stoppable started repaired ring collect expire quotas reap repair scrub snapshots"
 
 struct goal;
 

@@ -11,8 +11,8 @@ static int take_response(struct pass *p, struct span body, struct err *err)
     json_t *response = json_loadb((const char *)body.data, body.len, 0, NULL);
     json_int_t asked, served;
     const char *run;
-    int rc = json_unpack(response, "{s:s, s:I, s:I}", "run", &run, "asked", &asked, "served",
-                         &served);
+    int rc =
+        json_unpack(response, "{s:s, s:I, s:I}", "run", &run, "asked", &asked, "served", &served);
 
     if (rc == 0 && p->state == PASS_UNASKED)
         *p = (struct pass){PASS_ASKED, strtoull(run, NULL, 16), (uint64_t)asked};

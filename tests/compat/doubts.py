@@ -69,7 +69,7 @@ class Replica:
         c.start(1, 3, wait=False)
         wait_for_health(c, "waits for node-2")
         c.start(2)
-        c.wait_ready(1)
+        c.wait("started", nodes=[1])
         assert c.replica(1, KEYS[0])[2].startswith(b"new-value")
         eq([c.replica(1, key)[2] for key in KEYS[1:]], [b"old"] * len(KEYS[1:]))
 

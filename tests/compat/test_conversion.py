@@ -56,9 +56,7 @@ def test_directories_without_parent_records_are_found_at_every_stage(wide):
         c.redis[1].ask("FLUSHALL")
     c.start(1, 2, wait=False, extra=["--upgrade"])  # it does nothing to a new or converted store
     c.start(3, 4, 5, wait=False)
-    for i in c.nodes():
-        c.wait_ready(i)
-    c.wait_alive()
+    c.wait("started")
     assert mixed.wait_cluster_id(c) == cluster_id
     check_whole(c, expected, "recovered")
     c.check_stores_kept()

@@ -26,7 +26,7 @@ def outage(rig):
         yield
     finally:
         timer.join()
-        rig.cluster.wait_alive()
+        rig.cluster.wait("started")
         for mount in rig.mounts.values():
             wait_feed(mount.path, rig.cluster.n)
 

@@ -1,11 +1,7 @@
 """kvctl.py - runs kvctl in tests."""
-import os
-import pathlib
 import subprocess
 
-from kvtest import KVNODE, eq
-
-KVCTL = os.environ.get("KVCTL", str(pathlib.Path(KVNODE).resolve().parents[1] / "ctl/kvctl"))
+from kvtest import KVCTL, eq
 
 
 def kvctl(cluster, *args, code=0, **how):

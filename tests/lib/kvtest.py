@@ -15,6 +15,7 @@ import json
 import os
 import pathlib
 import re
+import select
 import shutil
 import signal
 import socket
@@ -33,6 +34,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUILD = pathlib.Path(os.environ.get("KVTEST_BUILD", ROOT / "build")).absolute()
 KVNODE = os.environ.get("KVNODE", str(BUILD / "node/kvnode"))
 KVFS = os.environ.get("KVFS", str(BUILD / "fs/kvfs"))
+KVCTL = os.environ.get("KVCTL", str(pathlib.Path(KVNODE).resolve().parents[1] / "ctl/kvctl"))
 DEBIAN_PYTHON = "/usr/bin/python3"
 FUSE_DEVICE = os.makedev(10, 229)
 START_LIMIT_S = 30
@@ -351,6 +353,8 @@ class Cluster:
 
     Without a base_port, the cluster reserves 100 free ports; the test may use those that the nodes do not."""
 
+    ctl_prefix = ()  # the words before kvctl in wait()
+
     def __init__(self, n=platforms.N_NODES, base_port=None, rf=3, store="rocksdb", fsync="always", config=None,
                  args=(), start=True, hosts=None):
         self.ports = None if base_port else PortBlock()
@@ -441,9 +445,7 @@ class Cluster:
                     self.command(i, extra), stdout=log, stderr=log, stdin=subprocess.DEVNULL, cwd=self.dir
                 )
         if wait:
-            for i in which:
-                self.wait_ready(i)
-            self.wait_alive()
+            self.wait("started")
             time.sleep(max(map(self.discovery_s, which)))
 
     def discovery_s(self, i):
@@ -451,24 +453,31 @@ class Cluster:
         _, said, rest = self.log(i).rsplit("--- start\n", 1)[-1].partition("awaiting-discovery ms=")
         return int(rest.split()[0]) / 1000 if said else 0
 
-    def wait_alive(self):
-        """Waits until all nodes that run, except frozen ones, see each other alive and not recovering."""
-        awake = set(self.procs) - self.frozen
+    def wait(self, *what, nodes=(), limit_s=4 * START_LIMIT_S):
+        """Runs `kvctl wait` for these nodes, or for all that run and are not frozen. Fails once one of them ends."""
+        nodes = nodes or sorted(set(self.procs) - self.frozen)
+        token = self.config.get("auth", {}).get("node_token_file")
+        words = [*self.ctl_prefix, KVCTL, "--config", self.config_path, "wait", *what, f"--timeout={limit_s}"]
+        words += ["--token-file", self.dir / token] if token else []
+        words += [] if "ring" in what else ["--nodes", ",".join(f"node-{i}" for i in nodes)]
+        with subprocess.Popen(words, stderr=subprocess.PIPE, text=True) as kvctl:
+            try:
+                while not select.select([kvctl.stderr], [], [], 0.2)[0]:
+                    self.check_running(*nodes)
+                said = kvctl.communicate()[1]
+            finally:
+                kvctl.kill()
+        assert kvctl.returncode == 0, said
 
-        def alive(i):
-            status = self.http("GET", "/status", node=i).json()
-            seen = {n["id"] for n in status["nodes"] if n["alive"] and not n["recovering"]}
-            return {f"node-{k}" for k in awake} <= seen
-
-        for i in awake:
-            wait_until(lambda i=i: alive(i), START_LIMIT_S, f"node-{i} sees the others")
+    def check_running(self, *nodes):
+        for i in nodes:
+            code = self.procs[i].poll()
+            assert code is None, f"node-{i} ended with {code}: " + self.log(i).rsplit("--- start\n", 1)[-1][-600:]
 
     def wait_ready(self, i):
+        """For a process that kvctl does not take for a started member, such as a node with another ring."""
         def ready():
-            code = self.procs[i].poll()
-            if code is not None:
-                tail = self.log(i).rsplit("--- start\n", 1)[-1][-600:]
-                raise AssertionError(f"node-{i} ended with {code}: {tail}")
+            self.check_running(i)
             with contextlib.suppress(OSError, http.client.HTTPException):
                 return self.http("GET", "/health", node=i, timeout=2).status == 200
             return False

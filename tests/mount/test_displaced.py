@@ -8,7 +8,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import address, join, refusal, run, status, wait_phase  # noqa: E402
+from clusters.elastic import address, join, refusal, run, status  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import KVFS, Claims, Cluster, Gateway, eq, soon, together, wait_until  # noqa: E402
 from ports import free_ports
@@ -57,7 +57,7 @@ def a_copy(t, original, copy):
     nodes = 1, 2, 3, 4
     eq(original.http("PUT", "/kv/k", b"original").status, 201)
     run(original, "node", "add", *join(original, 4))
-    wait_phase(original, 1, "stable")
+    original.wait("ring")
     config = run(original, "config", "--write")
     for i in nodes:  # at different moments
         original.stop(i)
@@ -120,7 +120,9 @@ def a_copy(t, original, copy):
 
 def without_an_id(t):
     with t.claim("with --separate an empty store starts, and waits for its cluster"), \
-            Cluster(1, rf=1, config={"cluster_id": NEW_ID}, args=["--separate"]) as c:
+            Cluster(1, rf=1, config={"cluster_id": NEW_ID}, args=["--separate"], start=False) as c:
+        c.start(wait=False)
+        c.wait_ready(1)
         eq(c.http("GET", "/health").json()["state"], "waiting")
 
 

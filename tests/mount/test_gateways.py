@@ -128,11 +128,11 @@ def node_dies(t, c, loads, views, mounts, victim):
         told_as_down(views, mounts, f"node-{victim}")
         go_on(loads)
         c.start(victim, wait=False)
-        c.wait_ready(victim)
+        c.wait("started", nodes=[victim])
         back = all_see(views, f"node-{victim}", True)
         for m in mounts:
             wait_until(lambda m=m: f"node-up node=node-{victim} " in m.log(), 30, "the mount's log says so")
-        c.wait_alive()
+        c.wait("started")
         print(f"# all reported it as down after {gone:.2f} s, and as back {back:.2f} s after /health was 200", flush=True)
 
 

@@ -107,7 +107,7 @@ def frozen(cluster):
     finally:
         for i in cluster.nodes():
             cluster.sigcont(i)
-        cluster.wait_alive()
+        cluster.wait("started")
 
 
 def prepare(d, what):

@@ -137,7 +137,7 @@ def two_dead(t, c, a, b):
 def finds_old_and_new(c, mount):
     eq((mount.path / "old/below/key").read_bytes(), b"v")
     (mount.path / "d").mkdir()
-    soon(lambda: {elastic.status(c, i)["phase"] for i in c.procs}, {"stable"})
+    c.wait("ring")
     with TimelessMount(c, "counted") as counted:
         spend_checks(counted)
         check_costs(each(counted, absent), (40, 4))

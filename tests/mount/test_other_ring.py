@@ -99,7 +99,9 @@ def changed_under_a_mount(t, c, m):
 
     with t.claim("if all nodes get another ring, a mount's calls fail at once, and work again when the ring is corrected"):
         c.stop()
-        c.start(extra=["--config", str(other_config(c, {"virtual_nodes": 50}))])
+        c.start(extra=["--config", str(other_config(c, {"virtual_nodes": 50}))], wait=False)
+        for i in c.nodes():
+            c.wait_ready(i)
         for what in (lambda: (m.path / "f").read_text(), lambda: (m.path / "g").write_text("x"),
                      lambda: os.listdir(m.path)):
             try:

@@ -76,7 +76,7 @@ def missed(key):
         for i in 1, 2:  # keeps the repair apart from what node 3 writes when it opens its store
             c.sigstop(i)
         c.start(3, wait=False)
-        c.wait_ready(3)
+        c.wait("started", nodes=[3])
         before = counters(3)
         for i in 1, 2:
             c.sigcont(i)
@@ -84,7 +84,7 @@ def missed(key):
     costs = {name: int(n - before[name]) for name, n in counters(3).items()}
     print("# bytes:", costs, flush=True)
     assert 0 < max(costs.values()) < COST_MAX, costs
-    c.wait_alive()
+    c.wait("started")
 
 
 with Claims() as t, Cluster() as c:

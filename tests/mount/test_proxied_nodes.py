@@ -48,9 +48,7 @@ def test_files_of_any_size_pass_through_a_proxy(make_cluster, framing):
     with nginx(cluster, SETTINGS[framing]):
         for i in cluster.nodes():
             cluster.start(i, wait=False, extra=["--listen", f"127.0.0.1:{cluster.port(i) + BEHIND}"])
-        for i in cluster.nodes():
-            cluster.wait_ready(i)
-        cluster.wait_alive()
+        cluster.wait("started")
         assert ("content-length" in cluster.http("GET", "/health").headers) == (framing != "chunked")
         with cluster.mount("writer") as writer, cluster.mount("reader") as reader:
             for name, data in files.items():

@@ -212,7 +212,8 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory", args=[*PUBLIC, 
     with t.claim("so do a gateway's"), Gateway(c.config_path, BASE + 9, c.dir / "gateway.log", PUBLIC) as gateway:
         gateway.wait_ready()
         for line, allowed in REQUESTS:
-            check(line, allowed, lambda name: status_of(gateway.port, name, line))
+            if "/passes/" not in line:  # a gateway has no such tasks
+                check(line, allowed, lambda name: status_of(gateway.port, name, line))
 
     with t.claim("so do replica messages"):
         for kind, key, fields, allowed in MESSAGES:

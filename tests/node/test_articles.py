@@ -228,7 +228,7 @@ def dead_node(t, c, gateways):
             c.sigcont(3)
     with t.claim("a node that returns is soon used again, and reads find what it missed"):
         c.start(2, wait=False)
-        c.wait_ready(2)
+        c.wait("started", nodes=[2])
         # It missed these keys, and comes first in ring order for them: its "not found" is not taken for an answer.
         eq([g.http("GET", f"/kv/{k}?read=one").body for k, g in zip(missed, gateways * len(missed))], [k.encode() for k in missed])
         for g in gateways:

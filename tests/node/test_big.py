@@ -152,13 +152,7 @@ def away(t, c):
         c.stop(3)
         eq(put(c, 1, "missed"), 201)
         c.wipe(3)
-        c.start(3, wait=False)
-
-        def recovered():
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                return not c.repair(3)["recovering"]
-
-        wait_until(recovered, 120, "it has recovered")
+        c.start(3)
         eq(get(c, 3, "/replica/missed"), (200, digest(0, SIZE // MIB)))
 
 

@@ -126,9 +126,7 @@ class Site(SecuredCluster):
         eq(self.http("PUT", "/kv/k", value).status // 100, 2)
 
     def expect(self, value):
-        for i in self.nodes():
-            self.wait_ready(i)
-        self.wait_alive()
+        self.wait("started")
         soon(lambda: [self.replica(i, "k")[2] for i in self.nodes()], [value] * self.n)
         kvctl(self, "status")
 

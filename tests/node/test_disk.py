@@ -83,9 +83,9 @@ def damage_under_a_running_node(t):
                 c.start(2, wait=False)
                 pid = c.pid(2)
                 wait_until(lambda: "store-set-aside" in c.log(2), 30, "node-2 sets its store aside")
-                c.wait_ready(2)
+                c.wait("started", nodes=[2])
                 took = time.monotonic() - begun
-                c.wait_alive()
+                c.wait("started")
                 wait_until(lambda: len(reads) > 10 and 2 in reads, 20, "values are read, from node-2 as well")
             print(f"# set aside, and healthy again, {took:.1f} s after its start; {len(reads)} reads", flush=True)
         with t.claim("the node replaces its store without a restart, and keeps the damaged one with the reason"):
@@ -136,7 +136,7 @@ def damage_at_start(t):
                 assert flip_tables(c, 2) > 50
             c.start(2, wait=n_tables < 3)
         wait_until(lambda: "store-set-aside" in c.log(2) or c.procs[2].poll(), 30, "node-2 notices the damage")
-        c.wait_ready(2)
+        c.wait("started", nodes=[2])
         eq(c.replica(2, "k7")[2], value_of(7))
 
 
@@ -357,7 +357,7 @@ def directory_gone(t):
             shutil.rmtree(c.data_dir(3))
             (c.dir / "away").rename(c.data_dir(3))
             c.start(3, wait=False)
-            c.wait_ready(3)
+            c.wait("started", nodes=[3])
             wait_until(lambda: c.http("PUT", "/kv/a", b"3").status == 200, 20, "two nodes store again")
 
 

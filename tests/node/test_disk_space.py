@@ -71,9 +71,7 @@ def check_full_disks():
         c.start(1, 2, wait=False)
         c.size = 256  # so that this node alone stores the refused values
         c.start(3, wait=False)
-        for i in c.nodes():
-            c.wait_ready(i)
-        c.wait_alive()
+        c.wait("started")
         with t.claim("a node that refuses values is low on space, although much of its disk is free"):
             kvctl(c, "status")
             fill(c)

@@ -82,7 +82,7 @@ def test_zeros_over_several_synced_writes_raise_doubt(make_cluster):
     wait_until(lambda: "waits for node-2" in health(cluster, 1), 30, "node-1 waits")
     assert "log-doubtful" in cluster.log(1)
     cluster.start(2)
-    wait_until(lambda: cluster.http("GET", "/health").status == 200, 30, "node-1 recovers")
+    cluster.wait("started", nodes=[1])
     assert [cluster.replica(1, key)[2] for key in KEYS[:5]] == values
 
 

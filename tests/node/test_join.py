@@ -28,22 +28,12 @@ def fill(c):
     values = {f"key-{i}": random.Random(i).randbytes(60_000) for i in range(24)}
     for key, value in values.items():
         eq(c.http("PUT", f"/kv/{key}", value).status, 201)
-    for i in c.nodes():
-        soon(lambda: status(c, i).get("live_keys"), len(values))
+    c.wait("repaired")
     return values
 
 
 def wait_state(c, i, state):
     wait_until(lambda: status(c, i).get("state") == state, CHANGE_LIMIT_S, f"node-{i} is {state}")
-
-
-def settle(c):
-    """Waits until all running nodes vote in one stable layout, and know that of each other."""
-    def settled():
-        views = [status(c, i) for i in c.procs]
-        return all(v.get("phase") == "stable" and v.get("installed_epoch") == views[0]["epoch"] > 0 and
-                   all(n["alive"] and not n["recovering"] for n in v["nodes"]) for v in views)
-    wait_until(settled, CHANGE_LIMIT_S, "the nodes agree")
 
 
 def file_of(c, config):
@@ -101,7 +91,7 @@ def check_growing(c, values):
         c.stop(3)
         run(c, "node", "add", operand)
         c.start(3, wait=False, extra=file_of(c, edited(c, 0, 1, 2, 3)))
-        settle(c)
+        c.wait("started", "ring")
         eq(status(c, 3)["nodes"][2]["incarnation"], incarnation)
         check_placement(c, values)
     with t.claim("an added node restarts on the stale file, with or without --join"):
@@ -113,7 +103,7 @@ def check_growing(c, values):
     for kind, config in ("stale", c.config), ("hand-edited", edited(c, 0, 1, 2, 3)), ("current", current):
         with t.claim(f"a wiped node with a {kind} file recovers as itself"):
             replace_disk(c, 2, file_of(c, config))
-            settle(c)
+            c.wait("started", "ring")
             check_placement(c, values)
     with t.claim("a store is refused under the file of another cluster"):
         c.stop(2)
@@ -125,14 +115,14 @@ def check_moving(c, values):
     with t.claim("a running node takes its new address, and so does a wiped one with the stale file"):
         c.moved[3] = 13
         run(c, "node", "move", f"node-3={address(c, 3)}")
-        settle(c)
+        c.wait("started", "ring")
         replace_disk(c, 3)
-        settle(c)
+        c.wait("started", "ring")
     with t.claim("an empty node at a member's former address waits, and supersedes nothing"):
         c.moved[9] = 3
         with running(c, 9, ["--id", "node-3"]):
             wait_state(c, 9, "waiting")
-        settle(c)
+        c.wait("started", "ring")
     with t.claim("a removed node says so, forwards requests, and leads clients to the cluster"):
         run(c, "node", "remove", "node-1")
         wait_state(c, 1, "removed")
@@ -152,9 +142,9 @@ def check_moving(c, values):
         c.stop(1)
         c.wipe(1)
         run(c, "node", "add", *join(c, 1))
-        settle(c)
+        c.wait("started", "ring")
         replace_disk(c, 1)
-        settle(c)
+        c.wait("started", "ring")
         check_placement(c, values)
 
 
@@ -166,28 +156,29 @@ def damage_database(c, i):
 def check_single_founder(c, values):
     pinned = json.loads(kvctl(c, "config").stdout)
     run(c, "node", "add", "--replication-factor", "3", *join(c, 2, 3))
-    settle(c)
+    c.wait("started", "ring")
     with t.claim("a sole founder quarantines a damaged store once others have copies, and rejoins them"):
         damage_database(c, 1)
         c.start(1, wait=False)
-        settle(c)
+        c.wait("started", "ring")
         check_placement(c, values)
         assert "new-cluster" not in c.log(1).rsplit("--- start", 1)[1] and "empty-store" in c.log(1), c.log(1)
     with t.claim("a wiped sole founder gives up the empty cluster that it founds"):
         replace_disk(c, 1)
-        settle(c)
+        soon(lambda: len(status(c, 1).get("nodes", [])), 3, CHANGE_LIMIT_S)  # kvctl knows only this node
+        c.wait("started", "ring")
         check_placement(c, values)
     with t.claim("an empty node whose file names a cluster founds none, and waits until it is found"):
         c.stop(2, 3)
         replace_disk(c, 1, file_of(c, pinned))
         wait_state(c, 1, "waiting")
         c.start(2, 3, wait=False)
-        settle(c)
+        c.wait("started", "ring")
         check_placement(c, values)
     with t.claim("a damaged store that has become the only copy is left in place"):
         before = json.loads(kvctl(c, "config").stdout)
         run(c, "ring", "set", "replication_factor=1")
-        settle(c)
+        c.wait("started", "ring")
         damage_database(c, 2)
         refused(c, 2, file_of(c, before), 1, "no other node has")
 

@@ -17,5 +17,5 @@ def test_a_record_that_one_node_has_without_its_blocks_is_given_up(make_cluster)
     cluster.wipe(3)
     cluster.start(wait=False, extra=["--accept-data-loss"])
     wait_until(lambda: "key-lost key=lost" in cluster.log(3), 90, "node-3 gives the key up")
-    cluster.wait_ready(3)
+    cluster.wait("started", nodes=[3])
     assert cluster.http("GET", "/kv/kept", node=3).body == b"small"

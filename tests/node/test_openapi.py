@@ -14,7 +14,7 @@ from clusters.tokens import TokenCluster, bearer  # noqa: E402
 BASE = free_ports()
 ROUTES = pathlib.Path(__file__).resolve().parents[2] / "node/routes"
 METHODS = ["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH"]
-EXAMPLES = {"key": "k", "id": "node-1", "file": "style.css", "ticket": "0" * 64}
+EXAMPLES = {"key": "k", "id": "node-1", "file": "style.css", "ticket": "0" * 64, "task": "scrub"}
 TYPES = {"object": dict, "array": list, "string": str, "integer": int, "boolean": bool, "null": type(None)}
 
 

@@ -259,7 +259,7 @@ def heavy(t, c):
 
 def slow_replica(t, c):
     with t.claim("a value counts as memory in use while it is still being sent to a frozen replica, and no longer"):
-        c.wait_alive()
+        c.wait("started")
         wait_until(lambda: metric(c, "kvfs_memory_bytes") == 0, 30, "no memory is held")
         c.sigstop(3)
         try:

@@ -61,7 +61,7 @@ def one_missing(t, c):
                             works(c, node, f"{how}-{gone}-{node}")
                 finally:
                     back(gone)
-                    c.wait_alive()
+                    c.wait("started")
 
     with t.claim("/status of another node shows when a node is down, and when it is back"):
         c.kill9(3)
@@ -93,7 +93,7 @@ def two_missing(t, c):
             c.sigcont(2)
         a = wait_until(lambda: (a := c.http("GET", "/kv/kept", node=3)).status == 200 and a, 30, "a read through node-3")
         assert a.body == b"kept" or not certain, a
-        c.wait_alive()
+        c.wait("started")
         works(c, 3, "thawed")
 
 
@@ -190,7 +190,7 @@ def frozen_is_skipped(t, c):
             Threads(1, write_and_read).join()  # 200 timeouts would take a quarter of an hour
         finally:
             c.sigcont(3)
-            c.wait_alive()
+            c.wait("started")
 
 
 with Claims() as t, Cluster() as c:

@@ -84,8 +84,7 @@ def fresh(t):
             eq(c.repair(1)["recovering"], True)
         c.start(3, wait=False)
         with t.claim("a new cluster starts to work by itself when its last node has started"):
-            for i in c.nodes():
-                c.wait_ready(i)
+            c.wait("started")
             put(c, "a", b"1")
             eq(c.http("GET", "/kv/a", node=3).body, b"1")
         c.stop()
@@ -151,10 +150,10 @@ def wiped(t, c, keys):
         reasons = re.findall("recovery-waits (.*)", c.log(3).rsplit("--- start", 1)[-1])
         assert reasons and all(a != b for a, b in zip(reasons, reasons[1:])), reasons  # once per change
     c.start(2, wait=False)
-    wait_until(lambda: health(c, 2)[0] == 200, 30, "node-2 is back")
+    c.wait("started", nodes=[2])
     run(c, "ring", "set", "copy_rate=default")
     with t.claim("the recovery ends once that node is back; then the wiped node holds all that the others hold"):
-        c.wait_ready(3)
+        c.wait("started", nodes=[3])
         eq(holds_all(c, 3, keys), len(keys))
         eq(c.replica(3, "k0/0")[2], b"changed while it was away")
         eq(c.replica(3, "k0/2")[2], b"2" * 500)
@@ -188,8 +187,7 @@ def loss(t, c):
 
 def loss_accepted(t, c):
     with t.claim("with --accept-data-loss, one of these two nodes recovers from the third, and then so does the other"):
-        c.wait_ready(2)
-        c.wait_ready(3)
+        c.wait("started")
         assert "data-loss-accepted" in c.log(2)
         c.wait_same(["k1/5", "large"], 20, "all nodes hold the same")
         eq(c.http("GET", "/kv/k1/5", node=2).body, b"5" * 500)

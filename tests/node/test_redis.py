@@ -121,7 +121,7 @@ def one_redis_dies(t, c):
         with t.claim("when the Redis is back, its node becomes healthy by itself"):
             load.goes_on()
             c.redis[2].start()
-            wait_until(lambda: health(c, 2)[0] == 200, 20, "node-2 says 200")
+            c.wait("started", nodes=[2])
             load.goes_on()
     with t.claim("afterwards all three nodes hold the same, and no Redis has unused pieces of values"):
         c.wait_same(list(load.acked), 90, "all three hold what was written")
@@ -138,7 +138,7 @@ def one_redis_dies(t, c):
             asker = Threads(1, lambda _: {c.http("GET", "/status", node=2).status for _ in range(100)})
             eq(asker.join(), [{200}])
             c.redis[2].sigcont()
-            wait_until(lambda: health(c, 2)[0] == 200, 20, "node-2 says 200")
+            c.wait("started", nodes=[2])
             load.goes_on()
         eq(load.failed, [], "failed")
 
@@ -305,7 +305,7 @@ def not_there_yet(t, c):
         wait_until(lambda: health(c, 2)[0] == 503, 20, "node-2 says 503")
         pid = c.pid(2)
         c.redis[2].start()
-        wait_until(lambda: health(c, 2)[0] == 200, 20, "node-2 says 200")
+        c.wait("started", nodes=[2])
         eq(c.pid(2), pid)
         eq(c.http("GET", "/kv/meanwhile", node=2).body, b"1")
         wait_until(lambda: c.redis[2].ask("EXISTS", "kvfs:r:meanwhile") == 1, 20, "node-2 has it")

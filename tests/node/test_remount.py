@@ -71,7 +71,7 @@ with Claims() as t, t.claim("with --fsync never, a node recovers after a remount
             c.kill9(1, 2)
         with disk.mounted():
             c.start(1, 3, wait=False)
-            c.wait_ready(3)
+            c.wait("started", nodes=[3])
             eq(c.http("GET", f"/kv/{KEYS[-1]}", node=3).status, 503)
             assert "power-loss" in c.log(1)
             c.start(2)

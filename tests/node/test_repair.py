@@ -102,9 +102,7 @@ def tombstones(t, c):
     with t.claim("a key that is created again after its tombstone was dropped stays"):
         put(c, "forget/7", b"back")
         eq(c.wait_same(["forget/7"], 10, "all have it")["forget/7"][2], b"back")
-        # Long enough for a comparison, and for a node to look at old tombstones a second time.
-        dropped = c.repair(1)["compared"]
-        wait_until(lambda: c.repair(1)["compared"] >= dropped + 2, 20, "compared once more")
+        c.wait("repair", "reap")
         eq(c.http("GET", "/kv/forget/7").body, b"back")
 
 

@@ -9,7 +9,7 @@ import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import KVNODE, Claims, Cluster, Gateway, eq, request, wait_until  # noqa: E402
+from kvtest import KVNODE, Claims, Cluster, Gateway, eq, request, soon, wait_until  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
@@ -122,7 +122,7 @@ def some_nodes(t):
 
 def full_report(c):
     """Returns what a write reports of its replicas, or None if it did not wait for one of them."""
-    c.wait_alive()
+    soon(lambda: all(n["alive"] for n in c.http("GET", "/status").json()["nodes"]), True)
     rows = c.http("PUT", "/kv/report", b"1").json()["replications"]
     return None if any(r["status"] == "pending" for r in rows) else rows
 

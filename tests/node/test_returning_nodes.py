@@ -5,7 +5,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import CHANGE_LIMIT_S, address, join, run, status, wait_phase
+from clusters.elastic import CHANGE_LIMIT_S, address, join, run, status
 from kvctl import kvctl
 from kvtest import Claims, Cluster, eq, wait_until
 from ports import free_ports
@@ -34,7 +34,7 @@ with Claims() as t:
         eq(c.http("PUT", "/kv/k", b"old", node=3).status, 201)
         c.stop(3)
         run(c, "node", "remove", "node-3", "--replication-factor=2")
-        wait_phase(c, 1, "stable")
+        c.wait("ring")
         assert c.http("PUT", "/kv/k", b"new").status < 300
         c.start(3, wait=False)
         wait_until(lambda: "delete its data directory" in c.log(3), CHANGE_LIMIT_S, "node-3 says what to do")

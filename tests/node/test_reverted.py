@@ -8,7 +8,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from features import wire  # noqa: E402
-from clusters.elastic import check_placement, fill, join, run, status, wait_phase  # noqa: E402
+from clusters.elastic import check_placement, fill, join, run, status  # noqa: E402
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
 from ports import free_ports
 
@@ -130,7 +130,7 @@ def ring_change(t, c):
         snapshot_stopped(c, 1)
         run(c, "node", "add", *join(c, 4, 5))
         run(c, "ring", "set", "hash=fnv1a-mix")
-        wait_phase(c, 1, "stable")
+        c.wait("ring")
         c.stop(1)
         revert(c, 1)
         c.start(1)

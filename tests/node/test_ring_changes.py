@@ -118,7 +118,7 @@ def check_growing(c, values, fourth):
                 wait_phase(c, 5, "moving")
             c.kill9(1, 5)
             join(c, 5)
-            c.wait_alive()
+            c.wait("started")
         result = run(c, "ring", "status", "--wait")
         eq((result["phase"], numbers(n for n in result["nodes"] if n["pending"])), ("cleanup", {1}))
         check_placement(c, values)
@@ -209,10 +209,12 @@ with Claims() as t:
             stored = fill(cluster)
             cluster.stop()
             cluster.hosts[1] = "127.0.0.2"
-            cluster.start(extra=["--listen", address(cluster, 1)])
+            cluster.start(extra=["--listen", address(cluster, 1)], wait=False)
+            cluster.wait_ready(1)
             run(cluster, "node", "move", f"node-1={address(cluster, 1)}")
             cluster.stop()
-            cluster.start()
+            cluster.start(wait=False)
+            cluster.wait_ready(1)
             check_placement(cluster, stored)
     with RedisCluster(base_port=BASE_PORT + 40, on=[1, 2, 3], **single) as cluster:
         check_one_to_three(cluster, "redis")

@@ -126,7 +126,7 @@ def minority(t, fsync):
         for log in c.data_dir(1).glob("db/*.log"):
             log.unlink()
         c.start(1, 3, wait=False)
-        c.wait_ready(3)
+        c.wait("started", nodes=[3])
         eq(wait_until(lambda: health(c, 1), 60, "node-1 answers"), 503)
         eq(c.http("PUT", "/kv/k0", b"other", {"If-None-Match": "*"}).status, 503)
         c.start(2)

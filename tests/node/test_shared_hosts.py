@@ -44,7 +44,7 @@ def test_node_add_and_status_warn_until_the_host_is_a_zone(make_cluster):
     cluster = make_cluster(Spread, hosts=hosts, config={"hash": "fnv1a-mix"})
     assert run(cluster, "status")["problems"] == []
     assert WARNING in kvctl(cluster, "node", "add", *join(cluster, 4)).stderr
-    cluster.wait_alive()
+    cluster.wait("started")
     problem, = json.loads(kvctl(cluster, "--json", "status", code=5).stdout)["problems"]
     assert problem["kind"] == "shared_host" and problem["cause"].endswith("without localhost")
     assert WARNING not in kvctl(cluster, "node", "set", "node-1,zone=a", "node-4,zone=a").stderr

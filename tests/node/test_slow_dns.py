@@ -21,6 +21,8 @@ def slow_dns(c):
 
 
 class NamedCluster(Cluster):
+    ctl_prefix = property(slow_dns)
+
     def set_address(self, i, ip):
         (self.dir / self.hosts[i]).write_text(ip)
 

@@ -61,9 +61,9 @@ def n_snapshot_keys(c):
     return len(snapshot_keys(c))
 
 
-def wait_held(c, low, high):
-    wait_until(lambda: all(low <= node["snapshot_bytes"] < high for node in run(c, "status")["nodes"]),
-               180, f"each node's snapshots hold {low} to {high} bytes")
+def check_held(c, low, high):
+    c.wait("repaired", "snapshots")
+    assert all(low <= node["snapshot_bytes"] < high for node in run(c, "status")["nodes"])
 
 
 def change(c):
@@ -138,9 +138,9 @@ def space_and_errors(t, c):
         eq(min(c.metric(i, "kvnode_blocks_stored_total") - stored[i] for i in c.nodes()), 0)
     with t.claim("status counts a snapshot at once, and shows the space of files that only snapshots have"):
         assert b"3 snapshots hold" in kvctl(c, "status").stdout
-        wait_held(c, 0, MIB)  # an earlier measurement must not pass for the next
+        check_held(c, 0, MIB)
         eq(c.http("DELETE", "/kv/a/large").status, 204)
-        wait_held(c, 3 * MIB, 5 * MIB)
+        check_held(c, 3 * MIB, 5 * MIB)
     with t.claim("bad names and duplicates are refused, and leave nothing behind"):
         for name in ("", "a/b", "..", "-", "n" * 65, "caf\u00e9", "hourly-x"):
             assert "name" in refusal(c, "snapshot", "create", "--", name, code=2), name

@@ -37,15 +37,9 @@ def await_replicas(c, key, response):
                    >= response.headers["ETag"], 60, f"node-{i} has {key}")
 
 
-def await_comparisons(c):
-    """A replica that fell behind may still be pulling a value that it has got by now. It compares only afterwards."""
-    before = {i: c.repair(i).get("last_same", "") for i in c.nodes()}
-    wait_until(lambda: all(c.repair(i).get("last_same", "") > before[i] for i in before), 60, "repair is idle")
-
-
 def appends(t, c, store):
     await_replicas(c, "log", c.http("PUT", "/kv/log", VALUE, timeout=60))
-    await_comparisons(c)
+    c.wait("repair")  # a replica that fell behind may still be pulling a value that it has got by now
     with t.claim(f"{store}: an append to a large value costs each replica under 256 KiB"):
         before = {(count, i): count(c, i) for count in (traffic, written) for i in c.nodes()}
         await_replicas(c, "log", c.http("POST", "/kv/log?append", LINE, node=2))

@@ -67,7 +67,7 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
         assert not any(words[:1] == ["cleanup"] for words in task_lines())
 
     with t.claim("kvctl and the metrics show the age of the last full scrub"):
-        soon(lambda: ["last" in c.repair(i)["scrub"] for i in c.nodes()], [True] * c.n)
+        c.wait("scrub")
         assert "completed a pass" in kvctl(c, "status").stdout.decode()
         age_s = json.loads(kvctl(c, "--json", "status").stdout)["nodes"][0]["scrub_age_s"]
         assert age_s <= c.metric(1, "kvfs_scrub_age_seconds") < c.metric(1, "kvfs_scrub_period_seconds")

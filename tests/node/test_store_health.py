@@ -56,8 +56,7 @@ def test_a_hung_disk_is_named_while_it_blocks_the_servers_threads(make_cluster, 
     assert cluster.http("GET", "/metrics", node=3).status == 200
     assert cluster.http("GET", "/replica/a", node=3).status == 503
     cluster.no_fault(3)
-    cluster.wait_ready(3)
-    cluster.wait_alive()
+    cluster.wait("started")
     assert cluster.stop(3) == [0]
 
 
@@ -86,7 +85,7 @@ def test_files_from_a_run_as_root_are_named_until_they_change_owner(make_cluster
     wait_until(lambda: "belongs to uid 0" in health(cluster, 1), 30, "/health names the owner")
     assert f"chown -R {NOBODY}" in unhealthy(cluster, 3)["node-1"]
     subprocess.run(["chown", "-R", str(NOBODY), cluster.data_dir(1)], check=True)
-    cluster.wait_ready(1)
+    cluster.wait("started", nodes=[1])
     assert cluster.http("GET", "/kv/by-0").body == value
 
 

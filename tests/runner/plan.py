@@ -54,7 +54,7 @@ def mount_tests(names):
 # A few seconds each. They need only the packages of `deps.sh test`, and pass on a busy machine.
 SHORT_SCRIPTS = (
     *tests_of("node", """batches block_repair certificates hidden_keys http_clients join journals key_operations keys kv
-                      kvctl listen openapi private quorum reinstate shared_hosts snapshots tls tokens usage wait"""),
+                      kvctl listen openapi private quorum reinstate shared_hosts snapshots tls tokens usage"""),
     *mount_tests("""acl basic expiring_files failed_writes files hard_links hard_names http_dates listxattr locks meta
                  mount_options open_flags pid_namespace restore_like_tar restored_attributes scopes
                  snapshot_trees stale_config overwritten tutorial preimages readers uploads writebehind

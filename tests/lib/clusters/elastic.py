@@ -25,7 +25,7 @@ def numbers(entries):
 
 def status(c, i):
     """Returns the node's /status, or {} while it does not respond."""
-    assert c.procs[i].poll() is None, f"node-{i} has ended: {c.log(i)[-600:]}"
+    c.check_running(i)
     with contextlib.suppress(OSError, http.client.HTTPException):
         response = c.http("GET", "/status", node=i)
         return response.json() if response.status == 200 else {}

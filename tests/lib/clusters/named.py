@@ -17,7 +17,7 @@ class NamedCluster(Cluster):
         self.variables = {"LD_PRELOAD": str(BUILD / "tests/libslow_dns.so"), "KVFS_TEST_HOSTS": str(self.dir),
                           "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
         assert os.path.exists(self.variables["LD_PRELOAD"])
-        self.prefix = ["env", *map("=".join, self.variables.items())]
+        self.prefix = self.ctl_prefix = ["env", *map("=".join, self.variables.items())]
         for i in self.nodes():
             (self.dir / self.hosts[i]).write_text(self.host(i))
         self.delay(0, *self.nodes())

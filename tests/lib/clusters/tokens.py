@@ -4,7 +4,7 @@ import secrets
 
 from features import wire
 from kvctl import kvctl
-from kvtest import START_LIMIT_S, Cluster, wait_until
+from kvtest import Cluster
 
 
 def new_token():
@@ -44,11 +44,7 @@ class TokenCluster(Cluster):
     def send(self, name, *message, to=1, **fields):
         return self.call(name, "POST", "/replica", wire.message(self.ring, *message, **fields), to)
 
-    def wait_alive(self):
-        def sees_all(i):
-            status = self.call("node", "GET", "/status", node=i).json()
-            self.ring = int(status["ring"]["fingerprint"], 16)
-            voting = {n["id"] for n in status["nodes"] if n["alive"] and not n["recovering"] and "cluster_id" in n}
-            return {f"node-{k}" for k in self.procs} <= voting
-
-        wait_until(lambda: all(map(sees_all, self.procs)), START_LIMIT_S, "the nodes see each other")
+    def wait(self, *what, **how):
+        super().wait(*what, **how)
+        status = self.call("node", "GET", "/status", node=min(set(self.procs) - self.frozen)).json()
+        self.ring = int(status["ring"]["fingerprint"], 16)

@@ -17,7 +17,7 @@ def outage(cluster, nodes=None):
     finally:
         for node in frozen:
             cluster.sigcont(node)
-    cluster.wait_alive()
+    cluster.wait("started")
 
 
 def error_of(call, *args):

@@ -83,7 +83,15 @@ class World(Cluster):
         return [*prefix, KVNODE, "--config", str(self.config_path), "--gateway", f"{self.host(GATE)}:{self.port(GATE)}",
                 *s3]
 
+    def start(self, *which, wait=True, extra=()):
+        super().start(*which, wait=False, extra=extra)
+        if wait:
+            for i in which or self.nodes():
+                self.wait_ready(i)
+            self.wait_alive()
+
     def wait_alive(self):
+        """Unlike kvctl, this asks the gateway too, and accepts a node that recovers."""
         nodes = {f"node-{k}" for k in self.procs if k != GATE and k not in self.frozen}
 
         def alive(i):
