@@ -1,5 +1,6 @@
 """test_wait.py - kvctl wait returns only for what has happened since its call."""
 import json
+import os
 import random
 import signal
 import subprocess
@@ -7,7 +8,7 @@ import subprocess
 from clusters import elastic
 from clusters.tokens import TokenCluster
 from kvctl import KVCTL, kvctl
-from kvtest import soon
+from kvtest import meanwhile, soon
 
 TASKS = "scrub", "repair", "collect", "expire", "reap", "snapshots", "quotas"
 VALUE = random.Random(1).randbytes(300_000)
@@ -61,6 +62,28 @@ def test_repaired_covers_what_a_node_has_missed(cluster):
     wait(cluster, "repaired")
     assert {key: cluster.replica(3, key)[2] for key in values} == {key: v or b"" for key, v in values.items()}
     wait(cluster)
+
+
+def test_repaired_ends_under_writes(cluster):
+    with meanwhile(4, lambda i, k: cluster.http("PUT", f"/kv/busy/{i}", b"%d" % k)):
+        cluster.stop(3)
+        cluster.http("PUT", "/kv/missed", VALUE)
+        cluster.start(3, wait=False)
+        wait(cluster, "repaired")
+        assert cluster.replica(3, "missed")[2] == VALUE
+        wait(cluster, "repair", "stoppable")
+
+
+def test_a_terminal_shows_what_is_missing(make_cluster):
+    cluster = make_cluster(n=1, rf=1, start=False)
+    ours, theirs = os.openpty()
+    words = [KVCTL, "--config", cluster.config_path, "wait", "started", "--timeout=100"]
+    xterm = os.environ | {"TERM": "xterm"}
+    with open(ours, "rb", 0) as screen, subprocess.Popen(words, stderr=theirs, env=xterm) as waiter:
+        os.close(theirs)
+        shown = screen.read(100)
+        cluster.start(wait=False)
+    assert b"node-1: down" in shown and waiter.returncode == 0
 
 
 def test_a_node_that_restarts_is_asked_again(cluster):
