@@ -14,7 +14,7 @@ MARKER = "pytest.mark.real_time"
 WAIVER = re.compile(r"(#|/\*) [Aa]ny speed: \w")  # covers its line, or the next if it stands alone
 GENEROUS_S = 10
 # The fixtures' own waits for an event. Their short limits only repeat a request, or hasten a shutdown.
-WAITS = {"kvtest": ("wait_until", "start", "wait_ready", "_answers", "close"), "costs": ("stop_clock",)}
+WAITS = {"kvtest": ("wait_until", "start", "wait", "wait_ready", "_answers", "close"), "costs": ("stop_clock",)}
 NOT_FOLLOWED = "platforms", "release"  # one's short lease is the soak's, and the other names each release's data
 
 TIMER = re.compile(r"(.*\.)?(sleep|Timer|alarm|setitimer|(monotonic|perf_counter|clock_gettime)(_ns)?)")
