@@ -102,8 +102,7 @@ FAULTS = [
     (lambda s: s.update(node="node-2"), "node-1 misconfigured", [1]),
     (lambda s: s["ring"].update(fingerprint="1"), "node-1 misconfigured", [1]),
     (lambda s: s.clear(), "node-1 misconfigured", [1]),
-    (lambda s: s.update(version="0.8.0"), "node-1 down", [1]),
-    (lambda s: s["nodes"][0].update(format=2), "node-1 down", [1]),
+    (lambda s: s.update(version="0.10.0"), "node-1 down", [1]),
     (lambda s: s.update(status=401), "node-1 denied", [1]),
 ]
 

@@ -20,7 +20,7 @@ def wait(cluster, *words, code=0):
 
 def timed_out(cluster, *words, code=5):
     """What it waits for must be impossible, so that the time does not matter."""
-    done = wait(cluster, *words, "--json", "--timeout=1", code=code)
+    done = wait(cluster, *words, "--json", "--timeout=1", code=code)  # any speed: it must expire
     result = json.loads(done.stdout)
     assert result["missing"] in done.stderr
     return result
@@ -31,7 +31,7 @@ def passes(cluster, task, node=1):
 
 
 def test_each_task_runs_a_new_pass(make_cluster):
-    cluster = make_cluster(args=["--block-lease", "1"])
+    cluster = make_cluster(args=["--block-lease", "1"])  # any speed: it only shortens the grace after a start
     cluster.http("PUT", "/kv/a", VALUE)
     kvctl(cluster, "snapshot", "create", "one")
     for n in 1, 2:

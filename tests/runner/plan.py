@@ -24,7 +24,7 @@ SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", CASES, EXPLORER
 # Each builds the previous release.
 UPGRADES = tuple(f"compat/test_{name}.py"
                  for name in """upgrade reload* compressed features contention mixed_load new_archives
-                                offsite_backups signed_tombstones tight_disks""".split())
+                                offsite_backups signed_tombstones tight_disks wait_upgrade""".split())
 ARM64_PACKAGE = "package/test_arm64.py"
 DOWNLOAD = "package/test_release.py"  # it packages the last release too
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"
@@ -54,7 +54,8 @@ def mount_tests(names):
 # A few seconds each. They need only the packages of `deps.sh test`, and pass on a busy machine.
 SHORT_SCRIPTS = (
     *tests_of("node", """batches block_repair certificates hidden_keys http_clients join journals key_operations keys kv
-                      kvctl listen openapi private quorum reinstate shared_hosts snapshots tls tokens usage"""),
+                      kvctl listen openapi private quorum reinstate shared_hosts snapshots tls tokens usage
+                      wait"""),
     *mount_tests("""acl basic expiring_files failed_writes files hard_links hard_names http_dates listxattr locks meta
                  mount_options open_flags pid_namespace restore_like_tar restored_attributes scopes
                  snapshot_trees stale_config overwritten tutorial preimages readers uploads writebehind
