@@ -131,9 +131,11 @@ def test_no_new_key_hides_a_symlink(make_cluster, n_nodes, mode):
             key = f"{link}/{below}"
             for write in put, append, *[copy, move] * (not key.endswith("/")):
                 assert f"the key '{link}'" in refusal(write(cluster, key, b"new"))
-    for key in "site/current/new.html", "site/current/a/b/new.html", "site/current/":
+    for key in "site/current/new.html", "site/current/a/b/new.html":
         for answer in s3_uploads(cluster.s3(), key):
             assert "the key 'site/current'" in fails(answer, 409, "SymlinkConflict")
+    for answer in cluster.s3().put("site/current/", b""), cluster.s3().call("POST", "site/current/", uploads=""):
+        assert "the key 'site/current'" in fails(answer, 409, "SymlinkConflict")
     fails(cluster.s3().put("top"), 409, "BucketAlreadyExists")
 
     assert listed(cluster).keys() == before | {"source"}
