@@ -178,7 +178,7 @@ static enum s3_code check_size(const struct s3_request *rq, uint64_t size, struc
 {
     struct span text = fields_span(&rq->headers, "x-amz-mp-object-size");
     uint64_t promised, max = cluster_value_size_max(rq->service->cluster);
-    int err = store_check_size(rq, size); /* Only for 0.11.0: its nodes accept such parts. */
+    int err = store_check_size(rq, size); /* older releases have stored such parts */
 
     if (err < 0)
         return s3_code_of_errno(err, why);
