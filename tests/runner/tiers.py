@@ -108,7 +108,8 @@ def first_alone(tests, times):
     recent, left_s = [], RECENT_CPU_S
     for test in sources.changed_tests():
         cost_s = times.get(labels.get(test), UNKNOWN).cpu_seconds
-        if test in labels and not test.startswith("sim/") and cost_s <= left_s and not uses_of_time(test):
+        needs_build = plan.matches(test, ("sim/*", DOWNLOAD))
+        if test in labels and not needs_build and cost_s <= left_s and not uses_of_time(test):
             recent.append(test)
             left_s -= cost_s
     return [*first(), quick_lint(),
