@@ -5,9 +5,10 @@ and ends with a barrier. Until then only M itself must show what it has done."""
 import contextlib
 import itertools
 import os
+import pathlib
 
 import checks
-from findings import Finding, Invariant, require
+from findings import Finding, Invariant, SequenceOver, require
 from run import Run, attempt
 from steps import Who
 
@@ -117,6 +118,16 @@ class BehindRun(Run):
         finally:
             if self.states:
                 self.states.append(self.oracle.look())
+
+    def forgive_refusal(self, finding):
+        """M's version of a file that another client has deleted may go on as a conflict copy. The oracle has none."""
+        if self.states and self.handle and finding.got == "ESTALE" and self.is_gone(self.handle):
+            if copies := [name for name in checks.listed(self) if ".conflict-" in name]:
+                written = pathlib.Path(f"/proc/self/fd/{self.handle.twin}").read_bytes()
+                stored = [self.rig.http("GET", name).body for name in copies]
+                require(Invariant.DATA, "conflict copies", copies, stored, [written])
+                raise SequenceOver
+        super().forgive_refusal(finding)
 
     def check(self):
         if len(self.states) > 1:
