@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/status/diagnosis.h"
 #include "common/status/observe.h"
 #include "common/status/spare.h"
@@ -15,6 +16,7 @@ struct goal {
     int (*check)(struct pursuit *p, struct err *err); /* returns as a look_fn */
     bool asks_all;                                    /* also the nodes that do not count */
     bool compares;                                    /* it needs the trends of spare.h */
+    const char *needs;                                /* what may hold up a task's pass */
 };
 
 typedef int node_check_fn(struct pursuit *p, unsigned node, struct err *err);
@@ -39,6 +41,11 @@ static bool counts(const struct pursuit *p, unsigned node)
 static bool responds(const struct survey *s, unsigned node)
 {
     return report_has_details(&s->reports[node]);
+}
+
+static bool votes(const struct survey *s, unsigned node)
+{
+    return s->reports[node].state == STATE_UP;
 }
 
 static bool has_quorum(const struct survey *s)
@@ -121,8 +128,10 @@ static int has_run_task(struct pursuit *p, unsigned node, struct err *err)
             continue;
         if (strcmp(t->state, "failing") == 0)
             return err_set(err, rc, "the task fails: %s", t->error.msg);
-        return err_set(err, rc, "%s (%" PRIu64 " %s so far)", err->msg, t->done, t->unit);
+        err_set(err, rc, "%s (%" PRIu64 " %s so far)", err->msg, t->done, t->unit);
     }
+    if (rc == -EAGAIN && p->goal->needs != NULL)
+        return err_set(err, rc, "%s, and needs %s", err->msg, p->goal->needs);
     return rc;
 }
 
@@ -140,7 +149,7 @@ static int holds_all(struct pursuit *p, unsigned node, struct err *err)
     if (r->damaged > 0)
         return err_set(err, -EAGAIN, "damaged keys that await repair: %" PRIu64, r->damaged);
     for (unsigned i = 0; !has_compared && i < s->layout->n_nodes; i++) {
-        if (i == node || !counts(p, i) || !layout_shares(s->layout, node, i) ||
+        if (i == node || !votes(s, i) || !layout_shares(s->layout, node, i) ||
             spare_is_shown(s->reports, node, i))
             continue;
         (void)pass_follow(&p->passes[node], p->ctl, address_of(p, node), "repair", err);
@@ -162,13 +171,20 @@ static int check_started(struct pursuit *p, struct err *err)
     return rc == 0 ? check_each(p, is_healthy, err) : rc;
 }
 
+/* Only a majority of a key's replicas is sure to have its last write, so others may have to tell. */
 static int check_repaired(struct pursuit *p, struct err *err)
 {
     int rc = check_started(p, err);
 
-    if (rc == 0 && p->survey.layout->target != NULL)
+    if (rc < 0)
+        return rc;
+    if (p->survey.layout->target != NULL)
         return err_set(err, -EAGAIN, "the ring is changing");
-    return rc == 0 ? check_each(p, holds_all, err) : rc;
+    if (!survey_covers(&p->survey, p->survey.layout->ring, votes)) {
+        p->asks_around = true;
+        return err_set(err, -EAGAIN, "too few nodes are up to show which keys were written");
+    }
+    return check_each(p, holds_all, err);
 }
 
 static int check_task(struct pursuit *p, struct err *err)
@@ -221,11 +237,11 @@ static const struct goal goals[] = {
     {"started", .check = check_started},
     {"repaired", check_repaired, .compares = true},
     {"ring", check_ring, .asks_all = true},
-    {"collect", .check = check_task},
+    {"collect", check_task, .needs = "--block-lease to pass after a start, and no backup"},
     {"expire", .check = check_task},
     {"quotas", .check = check_task},
-    {"reap", .check = check_task},
-    {"repair", .check = check_task},
+    {"reap", check_task, .needs = "a quarter of --tombstone-age to drop any"},
+    {"repair", check_task, .needs = "all other nodes"},
     {"scrub", .check = check_task},
     {"snapshots", .check = check_task},
 };
@@ -240,15 +256,37 @@ const struct goal *goal_find(const char *name)
 
 /* --- a look ----------------------------------------------------------------------------------- */
 
-static bool knows_all_ids(const struct pursuit *p)
+unsigned goal_count_ids(const char *ids)
 {
-    unsigned n_named = 1, n_found = 0;
+    for (unsigned n = 1;; n++) {
+        struct span id = span_of(ids, strcspn(ids, ","));
 
-    for (const char *at = p->ids; (at = strchr(at, ',')) != NULL; at++)
-        n_named++;
-    for (unsigned i = 0; i < p->survey.layout->n_nodes; i++)
+        if (id.len == 0 || ids[id.len] == '\0')
+            return id.len == 0 ? 0 : n;
+        ids += id.len + 1;
+        for (struct span rest = span_str(ids); rest.len > 0;)
+            if (span_eq(text_until(&rest, ','), id))
+                return 0;
+    }
+}
+
+/* Without a quorum, the layout may be too old to have a new member. */
+static int check_ids(struct pursuit *p, struct err *err)
+{
+    const struct layout *l = p->survey.layout;
+    struct err members = {0};
+    unsigned n_found = 0;
+
+    for (unsigned i = 0; i < l->n_nodes; i++) {
         n_found += counts(p, i);
-    return n_found == n_named;
+        if (layout_is_member(l, i))
+            err_set(&members, 0, "%s %s", members.msg, id_of(p, i));
+    }
+    if (n_found == goal_count_ids(p->ids))
+        return 0;
+    p->asks_around = true;
+    return err_set(err, has_quorum(&p->survey) ? -EINVAL : -EAGAIN,
+                   "--nodes %s: the only known members are%s", p->ids, members.msg);
 }
 
 /* A node that cluster.json lacks is found through the others. */
@@ -278,10 +316,8 @@ int goal_look(void *pursuit, struct err *err)
     /* A change of the ring may be what removes a node that has gone wrong. */
     if (p->goal->check != check_ring || p->begun == NULL)
         rc = check_each(p, is_ours, err);
-    p->asks_around = p->ids != NULL && !knows_all_ids(p);
-    if (rc == 0 && p->asks_around)
-        rc = err_set(err, has_quorum(&p->survey) ? -EINVAL : -EAGAIN,
-                     "--nodes: '%s' is not a list of different members", p->ids);
+    if (rc == 0 && p->ids != NULL)
+        rc = check_ids(p, err);
     return rc < 0 ? rc : p->goal->check(p, err);
 }
 

@@ -19,11 +19,13 @@ struct pursuit {
 
     struct survey survey;       /* the last; the caller frees it */
     const struct layout *begun; /* the first that a quorum has confirmed */
-    bool asks_around;           /* `ids` has one that the layout lacks */
+    bool asks_around;           /* the nodes that count cannot tell all that it must know */
     struct pass passes[LAYOUT_NODES_MAX];
 };
 
 const struct goal *goal_find(const char *name); /* NULL: there is none */
+/* Returns the length of a list "ID,ID", or 0 if it has an empty or repeated id. */
+unsigned goal_count_ids(const char *ids);
 /* A look_fn (polling.h) for a struct pursuit. Blocks on the nodes. */
 int goal_look(void *pursuit, struct err *err);
 /* True if the last look has missed a node that counts, and has found no quorum. */

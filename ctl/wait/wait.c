@@ -56,6 +56,7 @@ static int print_json(const struct ctl *ctl, unsigned n_reached, const char *mis
 
 static int run(struct ctl *ctl, struct err *err)
 {
+    const char *ids = ctl_option(ctl, "nodes");
     unsigned timeout_s = 0, n_reached = 0;
     int rc = ctl_option_number(ctl, "timeout", UINT_MAX, &timeout_s, err);
     uint64_t deadline_us =
@@ -63,6 +64,8 @@ static int run(struct ctl *ctl, struct err *err)
 
     if (rc != EXIT_OK)
         return rc;
+    if (ids != NULL && goal_count_ids(ids) == 0)
+        return err_set(err, EXIT_USAGE, "--nodes: '%s' has an empty or repeated id", ids);
     for (unsigned i = 0; i < n_goals(ctl); i++)
         if (goal_find(name_at(ctl, i)) == NULL)
             return err_set(err, EXIT_USAGE, "cannot wait for '%s'; WHAT is one of: %s",

@@ -64,6 +64,18 @@ def test_repaired_covers_what_a_node_has_missed(cluster):
     wait(cluster)
 
 
+def test_a_node_is_not_repaired_by_comparing_it_with_itself(cluster):
+    cluster.stop(3)
+    cluster.http("PUT", "/kv/missed", VALUE)
+    cluster.stop(1, 2)
+    cluster.start(3)
+    assert "too few nodes are up" in timed_out(cluster, "repaired", "--nodes=node-3")["missing"]
+    assert "needs all other nodes" in timed_out(cluster, "repair", "--nodes=node-3")["missing"]
+    cluster.start(1, wait=False)
+    wait(cluster, "repaired", "--nodes=node-3")
+    assert cluster.replica(3, "missed")[2] == VALUE
+
+
 def test_repaired_ends_under_writes(cluster):
     with meanwhile(4, lambda i, k: cluster.http("PUT", f"/kv/busy/{i}", b"%d" % k)):
         cluster.stop(3)
@@ -118,9 +130,11 @@ def test_what_waiting_cannot_cure_fails_at_once(make_cluster):
     cluster = make_cluster(TokenCluster, n=1, rf=1, store="memory")
     assert timed_out(cluster, "started", code=3)["reached"] == []
     assert "one of: stoppable" in wait(cluster, "started", "nonsense", code=2).stderr
+    for ids in "", "node-1,", "node-1,node-1":
+        assert "empty or repeated" in wait(cluster, "started", f"--nodes={ids}", code=2).stderr
     cluster.start()
     assert "no node can be spared" in wait(cluster, code=1).stderr
-    assert "node-9" in wait(cluster, "started", "--nodes=node-9", code=1).stderr
+    assert "node-9: the only known members are node-1" in wait(cluster, "started", "--nodes=node-9", code=1).stderr
     cluster.save("wrong", "kvfs_" + 64 * "0")
     wait(cluster, "started", "--token-file", cluster.file("wrong"), code=4)
     cluster.create("reader", "--role", "read-only")
