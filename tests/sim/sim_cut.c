@@ -18,6 +18,7 @@
 #include "node/replica/cuts.h"
 #include "tests/lib/sim/admin.h"
 #include "tests/lib/sim/chronicle.h"
+#include "tests/lib/sim/outcome.h"
 #include "tests/lib/sim/schedule.h"
 
 #define ALL_KINDS (~0u)
@@ -64,12 +65,7 @@ struct run {
     struct sim *sim;
     struct chronicle chronicle;
     struct sim_client *client;
-    bool done;
-    int err;
-    struct err why;
-    struct value value;
-    struct list_result listed;
-    struct record_copy rec;
+    struct outcome last;
     struct taken {
         uint64_t number, from_us, until_us;
     } snapshots[SNAPSHOTS_MAX];
@@ -77,31 +73,9 @@ struct run {
     const char *violation;
 };
 
-static void on_done(void *arg, int err, const struct err *why)
-{
-    struct run *run = arg;
-
-    run->why = *why;
-    run->err = err;
-    run->done = true;
-}
-
-static void on_read(void *arg, struct read_result *res)
-{
-    struct run *run = arg;
-
-    run->value = value_ref(res->value);
-    record_copy_fini(&run->rec);
-    assert_int_equal(record_copy(&res->rec.rec, &run->rec), 0);
-    on_done(arg, res->err, &res->why);
-}
-
 static int await(struct run *run, const struct op *op)
 {
-    assert_non_null(op);
-    for (run->done = false; !run->done;)
-        sim_step(run->sim);
-    return run->err;
+    return outcome_await(&run->last, run->sim, op);
 }
 
 static int add_row(struct run *run, struct image *im, const struct cut_row *row)
@@ -109,11 +83,11 @@ static int add_row(struct run *run, struct image *im, const struct cut_row *row)
     struct read_args args = cut_read_args(row, READ_ALL);
     int err = 0;
 
+    outcome_fini(&run->last); /* an empty value is not read */
     if (row->rec.rec.size > 0)
-        err = await(run, client_read(run->client->client, &args, on_read, run));
+        err = await(run, client_read(run->client->client, &args, note_read, &run->last));
     if (err == 0)
-        image_add(im, buf_span(&row->name), &row->rec.rec, value_span(run->value));
-    value_fini(&run->value);
+        image_add(im, buf_span(&row->name), &row->rec.rec, value_span(run->last.read.value));
     return err;
 }
 
@@ -129,7 +103,7 @@ static int read_cut(struct run *run, struct cut *cut, struct image *im)
                                   .limit = (uint32_t)rng_between(&run->sim->rng, 1, 6)};
 
         page = (struct cut_page){0};
-        err = await(run, cut_list(cut, &range, &page, on_done, run));
+        err = await(run, cut_list(cut, &range, &page, note_done, &run->last));
         for (size_t i = 0; err == 0 && i < page.n; i++)
             err = add_row(run, im, &page.rows[i]);
         cut_page_fini(&previous);
@@ -143,13 +117,14 @@ static int take_image(struct run *run, uint64_t hold_us)
     uint64_t from_us = run->sim->now_us, until_us;
     struct image im = {0};
     struct cut *cut;
-    int err = await(run, cut_open(run->client->client, (struct span){0}, &cut, on_done, run));
+    int err =
+        await(run, cut_open(run->client->client, (struct span){0}, &cut, note_done, &run->last));
 
     until_us = run->sim->now_us;
     if (err == 0) {
         sim_run(run->sim, hold_us);
         err = read_cut(run, cut, &im);
-        assert_int_equal(await(run, cut_close(cut, on_done, run)), 0);
+        assert_int_equal(await(run, cut_close(cut, note_done, &run->last)), 0);
     }
     if (err == 0 && run->violation == NULL)
         run->violation = chronicle_judge(&run->chronicle, &im, from_us, until_us);
@@ -169,18 +144,11 @@ static void take_snapshot(struct run *run)
 
     snprintf(name, sizeof(name), "s%05u", n_names++ % 100000);
     args.snap.name = span_str(name);
-    if (await(run, client_capture(run->client->client, &args, on_done, run)) == 0)
+    if (await(run, client_capture(run->client->client, &args, note_done, &run->last)) == 0)
         run->snapshots[run->n_snapshots++] =
             (struct taken){args.snap.number, from_us, run->sim->now_us};
     else
         run->n_failed++;
-}
-
-static void on_listed(void *arg, struct list_result *res)
-{
-    ((struct run *)arg)->listed = *res;
-    on_done(arg, res->err, &res->why);
-    *res = (struct list_result){0};
 }
 
 static void check_snapshot(struct run *run, const struct taken *t)
@@ -193,19 +161,19 @@ static void check_snapshot(struct run *run, const struct taken *t)
 
     key_derive(&prefix, KEY_SNAPSHOT, t->number, (struct span){0});
     list.prefix = buf_span(&prefix);
-    assert_int_equal(await(run, client_list(c, &list, on_listed, run)), 0);
-    for (struct cursor at = cursor_of(buf_span(&run->listed.entries)); entry_next(&at, &e) == 1;) {
+    assert_int_equal(await(run, client_list(c, &list, note_listed, &run->last)), 0);
+    for (struct cursor at = cursor_of(buf_span(&run->last.list.entries));
+         entry_next(&at, &e) == 1;) {
         struct read_args read = {
             .key = e.key, .want_value = true, .length = READ_ALL, .timeout_ms = 20000};
 
-        assert_int_equal(await(run, client_read(c, &read, on_read, run)), 0);
-        image_add(&im, key_placed_as(e.key), &run->rec.rec, value_span(run->value));
-        value_fini(&run->value);
+        assert_int_equal(await(run, client_read(c, &read, note_read, &run->last)), 0);
+        image_add(&im, key_placed_as(e.key), &run->last.read.rec.rec,
+                  value_span(run->last.read.value));
     }
     if (run->violation == NULL)
         run->violation = chronicle_judge(&run->chronicle, &im, t->from_us, t->until_us);
     run->n_images++;
-    list_result_fini(&run->listed);
     buf_fini(&prefix);
 }
 
@@ -261,7 +229,7 @@ static void run_end(struct run *run)
 {
     chronicle_finish(&run->chronicle);
     sim_run(run->sim, 3000000); /* for the clearing of renames */
-    record_copy_fini(&run->rec);
+    outcome_fini(&run->last);
     sim_free(run->sim);
 }
 
@@ -407,7 +375,7 @@ static void nodes_resume_by_themselves(void **state)
     run.sim->tap = &tap;
     run.chronicle.kinds = 1u << STEP_WRITE;
     chronicle_start(&run.chronicle, 5000);
-    op = cut_open(run.client->client, (struct span){0}, &cut, on_done, &run);
+    op = cut_open(run.client->client, (struct span){0}, &cut, note_done, &run.last);
     sim_run(run.sim, 50000);
     op_cancel(op);
     assert_int_equal(await(&run, op), -EINTR);
@@ -435,10 +403,10 @@ static void a_distant_node_is_a_spare_for_one_that_dies(void **state)
     planted = HONEST;
     run_init(&run, 1, NO_TROUBLE);
     run.sim->tap = &tap;
-    op = cut_open(run.client->client, (struct span){0}, &cut, on_done, &run);
+    op = cut_open(run.client->client, (struct span){0}, &cut, note_done, &run.last);
     sim_run(run.sim, 100000);
     sim_client_release(run.client, 0, SIM_DELIVER);
-    assert_int_equal(run.done ? run.err : await(&run, op), 0);
+    assert_int_equal(run.last.done ? run.last.err : await(&run, op), 0);
     sim_node_kill(&run.sim->nodes[1]);
     assert_int_equal(read_cut(&run, cut, &im), 0);
     cut_free(cut);
@@ -454,12 +422,12 @@ static int open_from_afar(uint64_t round_trip_us, struct err *why)
     run.client = sim_client_start(run.sim, 15000);
     for (unsigned i = 0; i < 3; i++)
         run.sim->nodes[i].delay_us = round_trip_us;
-    (void)await(&run, cut_open(run.client->client, (struct span){0}, &cut, on_done, &run));
-    *why = run.why;
+    (void)await(&run, cut_open(run.client->client, (struct span){0}, &cut, note_done, &run.last));
+    *why = run.last.why;
     cut_free(cut);
     sim_drain(run.sim);
     sim_free(run.sim);
-    return run.err;
+    return run.last.err;
 }
 
 static void a_client_that_is_too_distant_is_told_so(void **state)
@@ -482,16 +450,6 @@ static int make_open(void *ctx, const struct record *cur, struct value cur_value
     return 0;
 }
 
-static void on_written(void *arg, struct write_result *res)
-{
-    on_done(arg, res->err, &res->why);
-}
-
-static void on_asked(void *arg, struct ask_result *res)
-{
-    on_done(arg, res->err, &res->why);
-}
-
 static void a_cut_leaves_out_a_write_that_only_a_minority_has(void **state)
 {
     (void)state;
@@ -507,19 +465,20 @@ static void a_cut_leaves_out_a_write_that_only_a_minority_has(void **state)
         struct ballot chosen;
         struct cut *cut;
 
-        assert_int_equal(await(&run, client_write(c, &write, on_written, &run)), 0);
+        assert_int_equal(await(&run, client_write(c, &write, note_written, &run.last)), 0);
         sim_drain(run.sim);
         accept.record.version = chosen = sim_disk_version(run.sim->nodes[node].disk, write.key);
         accept.record.version.counter++;
-        assert_int_equal(await(&run, client_ask(c, &ask, on_asked, &run)), 0);
+        assert_int_equal(await(&run, client_ask(c, &ask, note_asked, &run.last)), 0);
         assert_true(ballot_cmp(sim_disk_version(run.sim->nodes[node].disk, write.key), chosen) > 0);
 
-        assert_int_equal(await(&run, cut_open(c, (struct span){0}, &cut, on_done, &run)), 0);
-        assert_int_equal(await(&run, cut_list(cut, &all, &page, on_done, &run)), 0);
+        assert_int_equal(await(&run, cut_open(c, (struct span){0}, &cut, note_done, &run.last)), 0);
+        assert_int_equal(await(&run, cut_list(cut, &all, &page, note_done, &run.last)), 0);
         assert_int_equal(page.n, 1);
         assert_int_equal(ballot_cmp(page.rows[0].rec.rec.version, chosen), 0);
         cut_page_fini(&page);
         cut_free(cut);
+        outcome_fini(&run.last);
         sim_drain(run.sim);
         sim_free(run.sim);
     }
@@ -548,15 +507,15 @@ static void a_snapshot_can_leave_out_records_that_most_replicas_have_lost(void *
         struct write_args write = {
             .key = span_str(files[i].key), .edit = make_open, .ctx = &write.key};
 
-        assert_int_equal(await(&run, client_write(c, &write, on_written, &run)), 0);
+        assert_int_equal(await(&run, client_write(c, &write, note_written, &run.last)), 0);
         sim_drain(run.sim);
         for (unsigned node = 0; node < files[i].n_damaged; node++)
             sim_disk_damage(run.sim->nodes[node].disk, write.key);
     }
-    assert_int_equal(await(&run, client_capture(c, &args, on_done, &run)), -EBADMSG);
-    assert_non_null(strstr(run.why.msg, "are damaged"));
+    assert_int_equal(await(&run, client_capture(c, &args, note_done, &run.last)), -EBADMSG);
+    assert_non_null(strstr(run.last.why.msg, "are damaged"));
     args.on_unreadable = note_unreadable;
-    assert_int_equal(await(&run, client_capture(c, &args, on_done, &run)), 0);
+    assert_int_equal(await(&run, client_capture(c, &args, note_done, &run.last)), 0);
     assert_true(span_eq(buf_span(&text), span_str("a d/ ")));
     for (size_t i = 0; i < sizeof(files) / sizeof(*files); i++) {
         struct read_args read = {0};
@@ -564,12 +523,11 @@ static void a_snapshot_can_leave_out_records_that_most_replicas_have_lost(void *
         buf_clear(&text);
         key_derive(&text, KEY_SNAPSHOT, args.snap.number, span_str(files[i].key));
         read.key = buf_span(&text);
-        assert_int_equal(await(&run, client_read(c, &read, on_read, &run)), 0);
-        assert_int_equal(run.rec.rec.mode & ALLPERMS, files[i].saved_mode);
-        value_fini(&run.value);
+        assert_int_equal(await(&run, client_read(c, &read, note_read, &run.last)), 0);
+        assert_int_equal(run.last.read.rec.rec.mode & ALLPERMS, files[i].saved_mode);
     }
     buf_fini(&text);
-    record_copy_fini(&run.rec);
+    outcome_fini(&run.last);
     sim_free(run.sim);
 }
 
@@ -623,10 +581,10 @@ static void a_snapshot_is_reserved_then_copied_and_only_then_complete(void **sta
     for (unsigned i = 0; i < n_names; i++) {
         struct write_args write = {.key = span_str(names[i]), .edit = make_open, .ctx = &write.key};
 
-        assert_int_equal(await(&run, client_write(c, &write, on_written, &run)), 0);
+        assert_int_equal(await(&run, client_write(c, &write, note_written, &run.last)), 0);
     }
-    assert_non_null(client_capture(c, &args, on_done, &run));
-    for (run.done = false; !run.done;) {
+    assert_non_null(client_capture(c, &args, note_done, &run.last));
+    for (run.last.done = false; !run.last.done;) {
         sim_step(run.sim);
         for (unsigned i = 0; i < n_names && args.snap.number != 0; i++) {
             unsigned n_copies = count_copies(run.sim, args.snap.number, names[i]);
@@ -637,8 +595,9 @@ static void a_snapshot_is_reserved_then_copied_and_only_then_complete(void **sta
                 assert_int_equal(count_entries(run.sim, args.snap.number, SNAP_COMPLETE), 0);
         }
     }
-    assert_int_equal(run.err, 0);
+    assert_int_equal(run.last.err, 0);
     assert_true(count_entries(run.sim, args.snap.number, SNAP_COMPLETE) >= majority);
+    outcome_fini(&run.last);
     sim_drain(run.sim);
     sim_free(run.sim);
 }

@@ -16,6 +16,7 @@
 #include "common/client/register/seals.h"
 #include "common/client/round/client_fence.h"
 #include "tests/lib/sim/schedule.h"
+#include "tests/lib/unit/edits.h"
 
 #define N_KEYS 8U
 #define N_LOOKS 12U
@@ -81,13 +82,6 @@ static int edit_stamp(void *ctx, const struct record *cur, struct value cur_valu
     return 0;
 }
 
-static int allow_rename(void *ctx, const struct record *source, const struct record *target,
-                        struct record *next)
-{
-    (void)ctx, (void)source, (void)target, (void)next;
-    return 0;
-}
-
 static void on_changed(void *arg, struct write_result *res)
 {
     struct run *r = arg;
@@ -114,7 +108,7 @@ static void start_changes(struct run *r)
         struct rename_args *rename = &r->renames[k];
 
         *rename = (struct rename_args){
-            .from = key_of(k), .to = key_of((k + 1) % N_KEYS), .edit = allow_rename};
+            .from = key_of(k), .to = key_of((k + 1) % N_KEYS), .edit = any_target};
         r->n_old_ops++;
         assert_non_null(draw(r, 3) == 0 ? client_rename(r->old->client, rename, done, r)
                                         : client_write(r->old->client, &write, done, r));

@@ -14,6 +14,7 @@
 #include "node/replica/expiries.h"
 #include "tests/lib/sim/admin.h"
 #include "tests/lib/sim/schedule.h"
+#include "tests/lib/unit/edits.h"
 
 #define SECOND_US UINT64_C(1000000)
 #define DAY_US (86400 * SECOND_US)
@@ -53,21 +54,13 @@ struct time_reading __wrap_cluster_time_read(struct cluster_time *t, struct cloc
     return r;
 }
 
-static int edit_blindly(void *ctx, const struct record *cur, struct value cur_value,
-                        struct draft *next)
-{
-    (void)ctx, (void)cur, (void)cur_value;
-    next->rec.flags = RECORD_TOMBSTONE;
-    return 0;
-}
-
 struct op *__wrap_write_begin(struct client *c, const struct write_args *args, write_done_fn *done,
                               void *arg)
 {
     struct write_args changed = *args;
 
     if (planted == UNCONDITIONAL && args->ctx == c) /* as only in client_expire() */
-        changed.edit = edit_blindly;
+        changed.edit = store_tombstone;
     return __real_write_begin(c, &changed, done, arg);
 }
 

@@ -1,9 +1,6 @@
 /*
  * sim_linearizable.c - each key is linearizable, whatever happens to the network, clocks, nodes and
  * clients.
- *
- * sim_linearizable [SEED [COUNT [TEST]]] runs COUNT schedules of each kind, beginning with SEED,
- * like KVFS_SIM_SEED and KVFS_SIM_COUNT do. TEST is a pattern for the names of the tests to run.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -106,10 +103,6 @@ int main(int argc, char **argv)
     };
 
     if (argc > 1)
-        setenv("KVFS_SIM_SEED", argv[1], 1);
-    if (argc > 2)
-        setenv("KVFS_SIM_COUNT", argv[2], 1);
-    if (argc > 3)
-        cmocka_set_test_filter(argv[3]);
+        cmocka_set_test_filter(argv[1]);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -19,6 +19,7 @@
 #include "tests/lib/models/namespace.h"
 #include "tests/lib/sim/schedule.h"
 #include "tests/lib/sim/trouble.h"
+#include "tests/lib/unit/edits.h"
 
 #define N_ACTORS 4u
 #define N_OPS 14u /* of each actor */
@@ -626,13 +627,6 @@ struct guest {
     struct rename_args rename;
 };
 
-static int edit_any(void *ctx, const struct record *source, const struct record *target,
-                    struct record *next)
-{
-    (void)ctx, (void)source, (void)target, (void)next;
-    return 0;
-}
-
 static void on_guest_done(void *arg, struct write_result *res)
 {
     struct run *run = ((struct guest *)arg)->run;
@@ -706,7 +700,7 @@ static void many_names_of_one_file_are_made_and_renamed_at_once(void **state)
         snprintf(m->name, sizeof(m->name), "n%u", run.n_busy);
         snprintf(m->moved, sizeof(m->moved), "m%u", run.n_busy);
         m->link = (struct link_args){.from = span_str(names[0]), .to = span_str(m->name)};
-        m->rename = (struct rename_args){m->link.to, span_str(m->moved), .edit = edit_any};
+        m->rename = (struct rename_args){m->link.to, span_str(m->moved), .edit = any_target};
         assert_non_null(client_link(c, &m->link, on_guest_done, m));
     }
     await_actors(&run);

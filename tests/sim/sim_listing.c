@@ -506,10 +506,6 @@ int main(int argc, char **argv)
     };
 
     if (argc > 1)
-        setenv("KVFS_SIM_SEED", argv[1], 1);
-    if (argc > 2)
-        setenv("KVFS_SIM_COUNT", argv[2], 1);
-    if (argc > 3)
-        cmocka_set_test_filter(argv[3]);
+        cmocka_set_test_filter(argv[1]);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

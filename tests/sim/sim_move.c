@@ -17,6 +17,7 @@
 #include "common/proto/rename_note.h"
 #include "tests/lib/sim/admin.h"
 #include "tests/lib/sim/schedule.h"
+#include "tests/lib/unit/edits.h"
 
 #define N_DIRS 5U
 #define N_ACTORS 3U
@@ -849,13 +850,6 @@ static void a_claim_or_an_origin_alone_moves_nothing(void **state)
 
 #define N_DEPARTURES 20U
 
-static int allow_rename(void *ctx, const struct record *source, const struct record *target,
-                        struct record *next)
-{
-    (void)ctx, (void)source, (void)target, (void)next;
-    return 0;
-}
-
 static void on_forwards_read(void *arg, struct read_result *res)
 {
     struct span to;
@@ -875,7 +869,7 @@ static void assert_keeps_16_forwards(const char *key)
     char to[PATH_LEN];
 
     for (unsigned i = 1; i <= N_DEPARTURES; i++) {
-        struct rename_args args = {.from = read.key, .edit = allow_rename};
+        struct rename_args args = {.from = read.key, .edit = any_target};
         struct outcome renamed = {0};
 
         (void)snprintf(to, sizeof(to), "%u%s", i, key);

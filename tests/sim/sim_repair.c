@@ -2,9 +2,6 @@
  * sim_repair.c - nothing acknowledged is lost while disks get lost, records get damaged and
  * tombstones are dropped. When all faults are over, every replica of every key comes to hold the
  * same.
- *
- * sim_repair [SEED [COUNT [TEST]]] runs COUNT schedules of each kind, beginning with SEED, like
- * KVFS_SIM_SEED and KVFS_SIM_COUNT do. TEST is a pattern for the names of the tests to run.
  */
 #include <errno.h>
 #include <setjmp.h>
@@ -16,6 +13,7 @@
 #include <cmocka.h>
 
 #include "tests/lib/sim/batch.h"
+#include "tests/lib/unit/edits.h"
 
 #define SECOND_US 1000000u
 
@@ -324,19 +322,12 @@ static void on_written(void *arg, struct write_result *res)
     a->n_left--;
 }
 
-static int edit_to_delete(void *ctx, const struct record *cur, struct value cur_value,
-                          struct draft *next)
-{
-    (void)ctx, (void)cur, (void)cur_value;
-    next->rec.flags = RECORD_TOMBSTONE;
-    return 0;
-}
-
 /* value NULL: deletes the key. */
 static void store(struct sim *s, struct sim_client *cl, struct span key, const char *value)
 {
-    struct write_args args = {
-        .key = key, .edit = value != NULL ? edit : edit_to_delete, .ctx = (void *)(uintptr_t)value};
+    struct write_args args = {.key = key,
+                              .edit = value != NULL ? edit : store_tombstone,
+                              .ctx = (void *)(uintptr_t)value};
     struct asked a = {.n_left = 1};
 
     assert_non_null(client_write(cl->client, &args, on_written, &a));
@@ -778,10 +769,6 @@ int main(int argc, char **argv)
     };
 
     if (argc > 1)
-        setenv("KVFS_SIM_SEED", argv[1], 1);
-    if (argc > 2)
-        setenv("KVFS_SIM_COUNT", argv[2], 1);
-    if (argc > 3)
-        cmocka_set_test_filter(argv[3]);
+        cmocka_set_test_filter(argv[1]);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

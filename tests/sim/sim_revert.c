@@ -12,6 +12,7 @@
 
 #include "node/replica/durable/marks.h"
 #include "tests/lib/sim/batch.h"
+#include "tests/lib/sim/outcome.h"
 #include "tests/lib/unit/replica_shortcuts.h"
 
 #define SECOND_US 1000000ULL
@@ -136,11 +137,6 @@ static void random_schedules_notice_ignored_marks(void **state)
 
 /* --- fixed schedules -------------------------------------------------------------------------- */
 
-struct outcome {
-    int err;
-    bool ended, live;
-};
-
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
     (void)cur, (void)cur_value;
@@ -148,36 +144,25 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     return 0;
 }
 
-static void on_written(void *arg, struct write_result *res)
-{
-    *(struct outcome *)arg = (struct outcome){res->err, true, false};
-}
-
-static void on_read(void *arg, struct read_result *res)
-{
-    *(struct outcome *)arg = (struct outcome){res->err, true, record_is_live(&res->rec.rec)};
-}
-
 static void set_key(struct sim *s, bool live)
 {
     struct write_args args = {.key = s->keys[0], .edit = edit, .ctx = &live};
     struct outcome c = {0};
+    struct op *op = client_write(s->clients[0]->client, &args, note_written, &c);
 
-    assert_non_null(client_write(s->clients[0]->client, &args, on_written, &c));
-    while (!c.ended)
-        sim_step(s);
-    assert_int_equal(c.err, 0);
+    assert_int_equal(outcome_await(&c, s, op), 0);
+    outcome_fini(&c);
 }
 
 static bool key_is_found(struct sim *s)
 {
     struct read_args args = {.key = s->keys[0]};
     struct outcome c = {0};
+    struct op *op = client_read(sim_client_start(s, 1000)->client, &args, note_read, &c);
+    bool is_found = outcome_await(&c, s, op) == 0 && record_is_live(&c.read.rec.rec);
 
-    assert_non_null(client_read(sim_client_start(s, 1000)->client, &args, on_read, &c));
-    while (!c.ended)
-        sim_step(s);
-    return c.err == 0 && c.live;
+    outcome_fini(&c);
+    return is_found;
 }
 
 /* Returns a cluster that has a key, and a snapshot of node 0. */

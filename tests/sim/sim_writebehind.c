@@ -29,6 +29,7 @@
 #include "node/replica/tables/quotas.h"
 #include "tests/lib/sim/admin.h"
 #include "tests/lib/sim/behind.h"
+#include "tests/lib/sim/outcome.h"
 #include "tests/lib/sim/schedule.h"
 #include "tests/lib/models/tree_model.h"
 
@@ -91,10 +92,7 @@ struct run {
     struct model_call call;
     struct extent extent;
     struct patch patch;
-    bool done;
-    int err;
-    struct read_result read;
-    struct list_result list;
+    struct outcome last;
 
     unsigned n_cuts, n_failed;
     uint64_t n_batches, n_conflicts;
@@ -193,46 +191,12 @@ static uint64_t draw(struct run *run, uint64_t low, uint64_t high)
     return rng_between(&run->sim->rng, low, high);
 }
 
-static void on_done(void *arg, int err, const struct err *why)
-{
-    struct run *run = arg;
-
-    (void)why;
-    run->err = err;
-    run->done = true;
-}
-
-static void on_read(void *arg, struct read_result *res)
-{
-    struct run *run = arg;
-
-    on_done(run, res->err, &res->why);
-    read_result_fini(&run->read);
-    run->read = *res;
-    *res = (struct read_result){0};
-}
-
-static void on_listed(void *arg, struct list_result *res)
-{
-    struct run *run = arg;
-
-    on_done(run, res->err, &res->why);
-    list_result_fini(&run->list);
-    run->list = *res;
-    *res = (struct list_result){0};
-}
-
-static void on_written(void *arg, struct write_result *res)
-{
-    on_done(arg, res->err, &res->why);
-}
-
 static int await(struct run *run, struct op *op)
 {
     uint64_t limit_us = run->sim->now_us + 300000000;
 
     assert_non_null(op);
-    for (run->done = false; !run->done;) {
+    for (run->last.done = false; !run->last.done;) {
         if (op->c == run->mount.process->client && run->mount.process->killed)
             op_end_now(op);
         else if (run->sim->now_us < limit_us)
@@ -240,8 +204,8 @@ static int await(struct run *run, struct op *op)
         else
             fail_msg("KVFS_SIM_SEED=%" PRIu64 ": a call hangs", run->plan.seed);
     }
-    run->n_failed += run->err < 0 && run->err != -ESTALE && run->err != -EINTR;
-    return run->err;
+    run->n_failed += run->last.err < 0 && run->last.err != -ESTALE && run->last.err != -EINTR;
+    return run->last.err;
 }
 
 /* --- the mount's calls ------------------------------------------------------------------------ */
@@ -302,8 +266,8 @@ static int write_key(struct run *run)
     blob_unref(blob);
     args.exempt = true;
     args.deferral = draw(run, 0, 19) == 0 ? DEFER_NEVER : DEFER_ALWAYS;
-    err = await(
-        run, keycache_write(run->mount.cache, run->mount.process->client, &args, on_written, run));
+    err = await(run, keycache_write(run->mount.cache, run->mount.process->client, &args,
+                                    note_written, &run->last));
     pinned_unref(run->extent.source);
     return err;
 }
@@ -319,11 +283,12 @@ static int perform(struct run *run, uint64_t number)
     struct move_args move = {.from = from, .to = to, .number = number, .ctime_ns = link.ctime_ns};
 
     if (c->kind == MODEL_LINK)
-        return await(run, keycache_link(kc, client, &link, on_written, run));
+        return await(run, keycache_link(kc, client, &link, note_written, &run->last));
     if (c->kind != MODEL_RENAME)
         return write_key(run);
-    return await(run, c->slot < MODEL_DIRS ? keycache_move(kc, client, &move, on_done, run)
-                                           : keycache_rename(kc, client, &rename, on_written, run));
+    return await(run, c->slot < MODEL_DIRS
+                          ? keycache_move(kc, client, &move, note_done, &run->last)
+                          : keycache_rename(kc, client, &rename, note_written, &run->last));
 }
 
 static bool is_limit(const struct run *run, int err)
@@ -358,9 +323,10 @@ static bool change(struct run *run, struct model_call call)
 static int barrier(struct run *run)
 {
     struct behind *b = &run->mount;
-    int err = keycache_try_barrier(b->cache)
-                  ? 0
-                  : await(run, keycache_barrier(b->cache, b->process->client, on_done, run));
+    int err =
+        keycache_try_barrier(b->cache)
+            ? 0
+            : await(run, keycache_barrier(b->cache, b->process->client, note_done, &run->last));
 
     if (err == -EDQUOT)
         (void)VIOLATE(run, "a quota holds up a batch");
@@ -382,12 +348,12 @@ static bool read_locally(struct run *run, struct span key)
                              .want_value = true,
                              .length = READ_ALL,
                              .peek = key.data[key.len - 1] != '/' && draw(run, 0, 1)};
-    int err = await(run, keycache_read(run->mount.cache, client, &args, on_read, run));
+    int err = await(run, keycache_read(run->mount.cache, client, &args, note_read, &run->last));
 
-    if (err == 0 && marker_is_moving(key, &run->read.rec.rec)) {
-        err = await(run, client_await_move(client, &move, on_done, run));
+    if (err == 0 && marker_is_moving(key, &run->last.read.rec.rec)) {
+        err = await(run, client_await_move(client, &move, note_done, &run->last));
         if (err == 0)
-            err = await(run, keycache_read(run->mount.cache, client, &args, on_read, run));
+            err = await(run, keycache_read(run->mount.cache, client, &args, note_read, &run->last));
     }
     return err == 0 && !run->plan.has_rival;
 }
@@ -397,7 +363,7 @@ static void check_read(struct run *run)
     unsigned slot = (unsigned)draw(run, 1, MODEL_SLOTS - 1);
 
     if (read_locally(run, model_key(slot)) &&
-        model_digest(&run->read.rec.rec, value_span(run->read.value)) !=
+        model_digest(&run->last.read.rec.rec, value_span(run->last.read.value)) !=
             run->states[run->latest].slots[slot])
         (void)VIOLATE(run, "the mount reads a wrong %s", model_key(slot).data);
 }
@@ -409,10 +375,10 @@ static bool list_locally(struct run *run, const struct list_args *args)
     bool has_waited = false;
     struct entry e;
 
-    if (await(run, keycache_list(run->mount.cache, client, args, on_listed, run)) < 0 ||
+    if (await(run, keycache_list(run->mount.cache, client, args, note_listed, &run->last)) < 0 ||
         run->plan.has_rival)
         return false;
-    for (struct cursor c = cursor_of(buf_span(&run->list.entries)); entry_next(&c, &e) == 1;) {
+    for (struct cursor c = cursor_of(buf_span(&run->last.list.entries)); entry_next(&c, &e) == 1;) {
         if (!key_is_marker(e.key) || e.rdev != 0)
             continue;
         if (!read_locally(run, e.key))
@@ -420,7 +386,7 @@ static bool list_locally(struct run *run, const struct list_args *args)
         has_waited = true;
     }
     return !has_waited ||
-           await(run, keycache_list(run->mount.cache, client, args, on_listed, run)) == 0;
+           await(run, keycache_list(run->mount.cache, client, args, note_listed, &run->last)) == 0;
 }
 
 static void check_listing(struct run *run, unsigned dir)
@@ -433,10 +399,10 @@ static void check_listing(struct run *run, unsigned dir)
         return;
     for (unsigned i = 1; i < MODEL_SLOTS; i++)
         n += model_parent(i) == dir && run->model.slots[i] != NULL;
-    if (run->list.n != n)
-        (void)VIOLATE(run, "the mount lists %u keys in %s, not %u", run->list.n, args.prefix.data,
-                      n);
-    for (struct cursor c = cursor_of(buf_span(&run->list.entries)); entry_next(&c, &e) == 1;) {
+    if (run->last.list.n != n)
+        (void)VIOLATE(run, "the mount lists %u keys in %s, not %u", run->last.list.n,
+                      args.prefix.data, n);
+    for (struct cursor c = cursor_of(buf_span(&run->last.list.entries)); entry_next(&c, &e) == 1;) {
         const struct model_file *f = run->model.slots[model_slot(e.key)];
 
         if (!span_eq(e.key, FOREIGN_KEY) &&
@@ -461,13 +427,13 @@ static void check_foreign_key(struct run *run)
     if (run->foreign == UNKNOWN)
         return;
     run->foreign = run->foreign == ABSENT ? PRESENT : ABSENT;
-    if (await(run, client_write(run->observer, &args, on_written, run)) < 0)
+    if (await(run, client_write(run->observer, &args, note_written, &run->last)) < 0)
         run->foreign = UNKNOWN;
     while (!list_empty(&run->mount.reports))
         sim_step(run->sim);
     check_listing(run, 0);
     if (read_locally(run, FOREIGN_KEY) && run->foreign != UNKNOWN &&
-        record_is_live(&run->read.rec.rec) != (run->foreign == PRESENT))
+        record_is_live(&run->last.read.rec.rec) != (run->foreign == PRESENT))
         (void)VIOLATE(run, "the mount misses another client's change");
 }
 
@@ -518,16 +484,16 @@ static void check_cut(struct run *run, struct actor *a)
     struct cut_range range = {.prefix = TREE};
     struct tree_image image = {{0}};
     struct cut_page page = {0};
-    int err = await(run, cut_list(a->cut, &range, &page, on_done, run));
+    int err = await(run, cut_list(a->cut, &range, &page, note_done, &run->last));
 
     for (size_t i = 0; err == 0 && i < page.n; i++) {
         const struct cut_row *row = &page.rows[i];
         struct read_args args = cut_read_args(row, READ_ALL);
         bool is_empty = row->rec.rec.size == 0;
 
-        err = is_empty ? 0 : await(run, client_read(a->client, &args, on_read, run));
+        err = is_empty ? 0 : await(run, client_read(a->client, &args, note_read, &run->last));
         add_to_image(run, &image, buf_span(&row->name), &row->rec.rec,
-                     is_empty ? (struct span){0} : value_span(run->read.value));
+                     is_empty ? (struct span){0} : value_span(run->last.read.value));
     }
     if (err == 0 && !page.more) {
         check_image(run, &image, a->oldest, a->newest, "a cut");
@@ -546,20 +512,20 @@ static void check_remains(struct run *run)
     struct entry e;
 
     run->observer = sim_client_start(run->sim, PATIENT_MS)->client; /* it knows the last ring */
-    assert_int_equal(await(run, journal_recover(run->observer, TREE, on_done, run)), 0);
+    assert_int_equal(await(run, journal_recover(run->observer, TREE, note_done, &run->last)), 0);
     run->tap.serve = NULL; /* only the journal must get by without room */
     for (unsigned i = 1; i < MODEL_DIRS; i++) {
         struct await_args move = {.key = model_key(i)};
 
-        (void)await(run, client_await_move(run->observer, &move, on_done, run));
+        (void)await(run, client_await_move(run->observer, &move, note_done, &run->last));
     }
-    assert_int_equal(await(run, client_list(run->observer, &list, on_listed, run)), 0);
-    for (struct cursor c = cursor_of(buf_span(&run->list.entries)); entry_next(&c, &e) == 1;) {
+    assert_int_equal(await(run, client_list(run->observer, &list, note_listed, &run->last)), 0);
+    for (struct cursor c = cursor_of(buf_span(&run->last.list.entries)); entry_next(&c, &e) == 1;) {
         struct read_args read = {.key = e.key, .want_value = true, .length = READ_ALL};
 
-        assert_int_equal(await(run, client_read(run->observer, &read, on_read, run)), 0);
-        add_to_image(run, &image, e.key, &run->read.rec.rec, value_span(run->read.value));
-        note_replaced(run, &run->read.rec.rec); /* it is accounted for */
+        assert_int_equal(await(run, client_read(run->observer, &read, note_read, &run->last)), 0);
+        add_to_image(run, &image, e.key, &run->last.read.rec.rec, value_span(run->last.read.value));
+        note_replaced(run, &run->last.read.rec.rec); /* it is accounted for */
     }
     if (!run->plan.has_rival)
         check_image(run, &image, run->stored, run->latest, "what is left");
@@ -722,8 +688,7 @@ static void kill_mount(struct run *run)
 
 static void run_free(struct run *run)
 {
-    read_result_fini(&run->read);
-    list_result_fini(&run->list);
+    outcome_fini(&run->last);
     sim_run(run->sim, 3000000); /* for the clearing of renames */
     sim_free(run->sim);
     model_fini(&run->model);

@@ -18,6 +18,7 @@
 
 #include "common/host/budgets.h"
 #include "tests/lib/sim/behind.h"
+#include "tests/lib/sim/outcome.h"
 #include "tests/lib/sim/schedule.h"
 
 #define N_FILES 3U
@@ -53,9 +54,7 @@ struct run {
     struct client *other;
     struct writer writers[N_WRITERS];
     struct buf copy_keys[N_FILES];
-    bool done;
-    int err;
-    struct read_result read;
+    struct outcome last;
 };
 
 #define CHECK(run, condition)                                                                      \
@@ -151,49 +150,28 @@ static void make_calls(struct run *run, unsigned n_writers)
 
 /* --- checking --------------------------------------------------------------------------------- */
 
-static void on_done(void *arg, int err, const struct err *why)
-{
-    struct run *run = arg;
-
-    (void)why;
-    run->err = err;
-    run->done = true;
-}
-
-static void on_read(void *arg, struct read_result *res)
-{
-    struct run *run = arg;
-
-    read_result_fini(&run->read);
-    run->read = *res;
-    *res = (struct read_result){0};
-    on_done(run, run->read.err, NULL);
-}
-
 static int await(struct run *run, const struct op *op)
 {
-    assert_non_null(op);
-    for (run->done = false; !run->done;)
-        sim_step(run->sim);
-    return run->err;
+    return outcome_await(&run->last, run->sim, op);
 }
 
 static int barrier(struct run *run)
 {
-    return await(run, keycache_barrier(run->mount.cache, run->mount.process->client, on_done, run));
+    return await(
+        run, keycache_barrier(run->mount.cache, run->mount.process->client, note_done, &run->last));
 }
 
 static uint64_t word_at(const struct run *run, uint64_t offset)
 {
     uint64_t word;
 
-    memcpy(&word, run->read.value.data + offset, WORD_LEN);
+    memcpy(&word, run->last.read.value.data + offset, WORD_LEN);
     return word;
 }
 
 static void check_read(struct run *run, unsigned file)
 {
-    const struct record *rec = &run->read.rec.rec;
+    const struct record *rec = &run->last.read.rec.rec;
     uint64_t n_appended[N_WRITERS] = {0};
 
     for (uint64_t at = files[file].size; at < rec->size; at += WORD_LEN) {
@@ -255,14 +233,14 @@ static void run_finish(struct run *run, uint64_t n_conflicts)
     for (unsigned i = 0; i < N_FILES; i++) {
         struct read_args args = {.key = mount_key(run, i), .want_value = true, .length = READ_ALL};
 
-        CHECK(run, await(run, client_read(run->other, &args, on_read, run)) == 0);
+        CHECK(run, await(run, client_read(run->other, &args, note_read, &run->last)) == 0);
         check_read(run, i);
-        CHECK(run,
-              await(run, keycache_read(b->cache, b->process->client, &args, on_read, run)) == 0);
+        CHECK(run, await(run, keycache_read(b->cache, b->process->client, &args, note_read,
+                                            &run->last)) == 0);
         check_read(run, i);
         buf_fini(&run->copy_keys[i]);
     }
-    read_result_fini(&run->read);
+    outcome_fini(&run->last);
     behind_kill(b);
     sim_free(run->sim);
 }

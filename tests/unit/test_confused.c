@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "tests/lib/unit/edits.h"
 #include "tests/lib/unit/hand.h"
 
 struct fixture {
@@ -58,13 +59,6 @@ static void on_written(void *arg, struct write_result *res)
     f->err = res->err;
 }
 
-static int put_nothing(void *ctx, const struct record *cur, struct value cur_value,
-                       struct draft *next)
-{
-    (void)ctx, (void)cur, (void)cur_value, (void)next;
-    return 0;
-}
-
 static void on_listed(void *arg, struct list_result *res)
 {
     struct fixture *f = arg;
@@ -91,7 +85,7 @@ static struct record record_with(struct span value, struct buf *sums)
 static void an_answer_to_another_kind_of_request_counts_for_nothing(void **state)
 {
     struct fixture *f = *state;
-    struct write_args args = {.key = span_str("k"), .edit = put_nothing};
+    struct write_args args = {.key = span_str("k"), .edit = store_empty};
 
     client_write(f->h.client, &args, on_written, f);
     assert_int_equal(f->h.n_calls, 3);

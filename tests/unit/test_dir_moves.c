@@ -26,8 +26,7 @@ struct worker {
     struct caller who;
     uint64_t d, sub; /* directories */
     int (*work)(struct worker *k);
-    pthread_t thread;
-    bool began, joined;
+    struct side_call call;
     int err;
     char seen[FIRST_LINE_MAX];
 };
@@ -42,26 +41,9 @@ static void *work_in_thread(void *arg)
     return NULL;
 }
 
-static void begin_work(void *arg)
-{
-    struct worker *k = arg;
-
-    k->began = true;
-    assert_int_equal(pthread_create(&k->thread, NULL, work_in_thread, k), 0);
-    k->joined = ended_early(k->thread);
-}
-
 static void put(struct world *w, const char *key)
 {
     testbed_put(w->bed, key, strcmp(key, "d/sub/") == 0 ? "" : "v"); /* rmdir needs it empty */
-}
-
-static uint64_t look(struct world *w, uint64_t parent, const char *name)
-{
-    struct fs_entry e;
-
-    assert_int_equal(fs_lookup(w->a.fs, &w->a.root, parent, name, &e), 0);
-    return e.id;
 }
 
 static bool is_there(struct world *w, const char *key)
@@ -72,21 +54,22 @@ static bool is_there(struct world *w, const char *key)
 /* Moves d to e, and starts the work before the n-th round of that. False: there were fewer. */
 static bool move_while(struct world *w, unsigned n, int (*work)(struct worker *k), struct worker *k)
 {
-    *k = (struct worker){.w = w, .work = work};
+    bool began;
+
+    *k = (struct worker){.w = w, .work = work, .call = {work_in_thread, k}};
     for (const char *const *key =
              (const char *const[]){"d/", "d/f", "d/g", "d/sub/", "d/sub/x", NULL};
          *key != NULL; key++)
         put(w, *key);
-    k->d = look(w, ROOT, "d");
-    k->sub = look(w, k->d, "sub");
+    k->d = mounted_id(&w->a, ROOT, "d");
+    k->sub = mounted_id(&w->a, k->d, "sub");
     caller_begin(w->callers, CALL_NONE, 0, 0, 0, &k->who);
-    testbed_before_round(w->bed, n, begin_work, k);
+    testbed_before_round(w->bed, n, side_call_begin, &k->call);
     assert_int_equal(fs_rename(w->a.fs, &w->a.root, ROOT, "d", ROOT, "e", false), 0);
     (void)testbed_cancel_before_round(w->bed);
-    if (k->began && !k->joined)
-        assert_int_equal(pthread_join(k->thread, NULL), 0);
+    began = side_call_end(&k->call);
     caller_end(&k->who);
-    return k->began;
+    return began;
 }
 
 /* Repeats the move with the work starting ever later; checks each outcome. */
@@ -296,12 +279,12 @@ static int change_mode(struct worker *k)
 static void modes_are_changed(struct world *w, struct worker *k)
 {
     struct stat st;
-    uint64_t e = look(w, ROOT, "e");
+    uint64_t e = mounted_id(&w->a, ROOT, "e");
 
     all_was_there(w, k);
     assert_int_equal(fs_getattr(w->a.fs, &w->a.root, e, NULL, &st), 0);
     assert_int_equal(st.st_mode & 07777, 0711);
-    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, look(w, e, "sub"), NULL, &st), 0);
+    assert_int_equal(fs_getattr(w->a.fs, &w->a.root, mounted_id(&w->a, e, "sub"), NULL, &st), 0);
     assert_int_equal(st.st_mode & 07777, 0711);
 }
 
@@ -359,17 +342,17 @@ static void a_directory_that_moves_is_seen_whole_and_can_be_changed(void **state
 static void who_waits_for_a_move_can_be_stopped(void **state)
 {
     struct world *w = *state;
-    struct worker k = {.w = w, .work = make_dir};
+    struct worker k = {.w = w, .work = make_dir, .call = {work_in_thread, &k}};
     struct dir_move move;
 
     put(w, "d/");
-    k.d = look(w, ROOT, "d");
+    k.d = mounted_id(&w->a, ROOT, "d");
     caller_begin(w->callers, CALL_NONE, 0, 0, 0, &k.who);
     assert_int_equal(dir_moves_begin(&w->a.fs->moves, &w->a.root, &move, span_str("d/")), 0);
-    begin_work(&k);
-    assert_false(k.joined);
+    side_call_begin(&k.call);
+    assert_int_equal(k.call.state, SIDE_WAITING);
     caller_stop(&k.who);
-    assert_int_equal(pthread_join(k.thread, NULL), 0);
+    assert_true(side_call_end(&k.call));
     assert_int_equal(k.err, -EINTR);
     caller_end(&k.who);
     dir_moves_end(&w->a.fs->moves, &move);

@@ -23,14 +23,6 @@
 
 /* --- helpers ---------------------------------------------------------------------------------- */
 
-static void assert_holds(struct world *w, const char *name, const char *want)
-{
-    struct span value;
-
-    assert_int_equal(testbed_get(w->bed, name, &value), want != NULL);
-    assert_true(want == NULL || span_eq(value, span_str(want)));
-}
-
 static void assert_reads(struct mounted *m, struct handle *h, const char *want)
 {
     struct value v = {0};
@@ -775,8 +767,7 @@ a_new_file_is_no_longer_new_once_it_is_stored_though_it_was_written_meanwhile(vo
     }
 }
 
-static void
-a_new_file_that_is_deleted_once_it_is_stored_does_not_come_back(void **state)
+static void a_new_file_that_is_deleted_once_it_is_stored_does_not_come_back(void **state)
 {
     struct world *w = *state;
 
@@ -1158,8 +1149,7 @@ static void nothing_of_a_new_file_that_was_given_up_gets_into_anothers(void **st
 struct timing {
     struct mounted *m;
     uint64_t id;
-    pthread_t thread;
-    bool joined;
+    struct side_call call;
 };
 
 static void *set_time(void *arg)
@@ -1172,20 +1162,11 @@ static void *set_time(void *arg)
     return NULL;
 }
 
-static void begin_to_set_time(void *arg)
-{
-    struct timing *t = arg;
-
-    assert_int_equal(pthread_create(&t->thread, NULL, set_time, t), 0);
-    t->joined = ended_early(t->thread);
-}
-
 struct opening {
     struct mounted *m;
     uint64_t id;
     struct handle *h;
-    pthread_t thread;
-    bool joined;
+    struct side_call call;
 };
 
 static void *open_to_write(void *arg)
@@ -1196,18 +1177,10 @@ static void *open_to_write(void *arg)
     return NULL;
 }
 
-static void begin_to_open(void *arg)
-{
-    struct opening *o = arg;
-
-    assert_int_equal(pthread_create(&o->thread, NULL, open_to_write, o), 0);
-    o->joined = ended_early(o->thread);
-}
-
 static void a_file_that_is_opened_while_it_is_truncated_by_path_can_be_changed(void **state)
 {
     struct world *w = *state;
-    struct opening o = {.m = &w->a};
+    struct opening o = {.m = &w->a, .call = {open_to_write, &o}};
     unsigned n_calls;
 
     mounted_put(&w->a, "f", "1111");
@@ -1217,10 +1190,9 @@ static void a_file_that_is_opened_while_it_is_truncated_by_path_can_be_changed(v
     for (unsigned n = 0; n < n_calls; n++) {
         mounted_put(&w->a, "f", "1111");
         mounted_close(&w->a, mounted_open(&w->a, "f", O_RDONLY, &o.id));
-        testbed_before_call(w->bed, n, begin_to_open, &o);
+        testbed_before_call(w->bed, n, side_call_begin, &o.call);
         assert_int_equal(cut(&w->a, "f", 2), 0);
-        if (!o.joined)
-            assert_int_equal(pthread_join(o.thread, NULL), 0);
+        assert_true(side_call_end(&o.call));
         mounted_write(&w->a, o.h, 0, "N");
         mounted_close(&w->a, o.h);
         assert_holds(w, "f", "N1");
@@ -1230,17 +1202,16 @@ static void a_file_that_is_opened_while_it_is_truncated_by_path_can_be_changed(v
 static void a_time_that_is_set_while_a_file_is_stored_stays(void **state)
 {
     struct world *w = *state;
-    struct timing t = {.m = &w->a};
+    struct timing t = {.m = &w->a, .call = {set_time, &t}};
     struct handle *h = mounted_create(&w->a, "f", 0644, 0, &t.id);
     struct fs_entry e;
 
     mounted_write(&w->a, h, 0, "old");
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
     mounted_write(&w->a, h, 0, "new");
-    testbed_before_call(w->bed, 0, begin_to_set_time, &t);
+    testbed_before_call(w->bed, 0, side_call_begin, &t.call);
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, h), 0);
-    if (!t.joined)
-        assert_int_equal(pthread_join(t.thread, NULL), 0);
+    assert_true(side_call_end(&t.call));
     mounted_close(&w->a, h);
     assert_holds(w, "f", "new");
     assert_int_equal(fs_lookup(w->b.fs, &w->b.root, 1, "f", &e), 0);

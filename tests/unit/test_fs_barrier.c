@@ -10,6 +10,8 @@
 
 #include <cmocka.h>
 
+#include "tests/lib/unit/edits.h"
+
 #define SWEEP_MAX 100u
 #define RETRY_US 10000000u /* by then a failed batch was tried again */
 
@@ -87,17 +89,10 @@ static void an_fsync_fails_while_an_earlier_change_cannot_be_stored(void **state
     mounted_close(&w->a, h);
 }
 
-static int store_nothing(void *ctx, const struct record *cur, struct value value,
-                         struct draft *next)
-{
-    (void)ctx, (void)cur, (void)value, (void)next;
-    return 0;
-}
-
 static void a_write_waits_for_a_stalled_batch_no_longer_than_its_own_timeout(void **state)
 {
     struct world *w = *state;
-    struct write_args args = {.key = span_str("f"), .edit = store_nothing, .timeout_ms = 5};
+    struct write_args args = {.key = span_str("f"), .edit = store_empty, .timeout_ms = 5};
     struct write_result res = {0};
     uint64_t begun_us;
 

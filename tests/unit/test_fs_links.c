@@ -33,14 +33,6 @@ static int link_to(struct mounted *m, uint64_t id, const char *name)
     return fs_link(m->fs, &m->root, id, ROOT, name, &(struct fs_entry){0});
 }
 
-static void assert_holds(struct world *w, const char *key, const char *want)
-{
-    struct span value;
-
-    assert_true(testbed_get(w->bed, key, &value));
-    assert_true(span_eq(value, span_str(want)));
-}
-
 /* Makes f and g, two names of one file. */
 static void put_linked(struct world *w)
 {

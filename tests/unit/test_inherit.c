@@ -13,6 +13,7 @@
 
 #include "common/client/names/known_dirs.h"
 #include "node/routes/new_bytes.h"
+#include "tests/lib/sim/outcome.h"
 #include "tests/lib/sim/sim.h"
 
 #define TEAM 77U
@@ -21,8 +22,6 @@ struct fixture {
     struct inheritance cache;
     struct sim *sim;
     struct record next; /* for the next write; without a mode, it inherits */
-    bool done;
-    uint32_t gid; /* that the last write has stored */
 };
 
 /* Entries last for as long as any node's may. */
@@ -41,25 +40,19 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     return 0;
 }
 
-static void on_written(void *arg, struct write_result *res)
-{
-    struct fixture *f = arg;
-
-    assert_int_equal(res->err, 0);
-    f->gid = res->rec.rec.gid;
-    f->done = true;
-}
-
 /* Returns the key's group. */
 static uint32_t put(struct fixture *f, const char *key, uint32_t mode, uint32_t gid)
 {
     struct write_args args = {.key = span_str(key), .edit = edit, .ctx = f};
+    struct outcome o = {0};
+    struct op *op;
 
     f->next = (struct record){.mode = mode, .gid = gid};
-    assert_non_null(client_write(f->sim->clients[0]->client, &args, on_written, f));
-    for (f->done = false; !f->done;)
-        sim_step(f->sim);
-    return f->gid;
+    op = client_write(f->sim->clients[0]->client, &args, note_written, &o);
+    assert_int_equal(outcome_await(&o, f->sim, op), 0);
+    gid = o.write.rec.rec.gid;
+    outcome_fini(&o);
+    return gid;
 }
 
 static void a_new_key_inherits_from_the_nearest_marker(void **state)

@@ -19,6 +19,7 @@
 #include "common/proto/scope.h"
 #include "node/replica/tables/quotas.h"
 #include "node/store/lending.h"
+#include "tests/lib/sim/outcome.h"
 #include "tests/lib/sim/sim.h"
 
 #define EDITS_MAX 600U
@@ -36,9 +37,7 @@ struct rig {
     struct sim_tap tap;
     struct sim *sim;
     struct sim_client *writer, *other;
-    bool done;
-    int err;
-    struct read_result got;
+    struct outcome last;
     uint64_t n_ids;
     struct journal_batch batch;
     struct mutation mutations[EDITS_MAX];
@@ -65,39 +64,17 @@ static enum sim_fate route(struct sim_tap *tap, const struct sim_client *from, u
                : SIM_DELIVER;
 }
 
-static void on_done(void *arg, int err, const struct err *why)
-{
-    struct rig *r = arg;
-
-    (void)why;
-    r->err = err;
-    r->done = true;
-}
-
 static int await(struct rig *r, const struct op *op)
 {
-    assert_non_null(op);
-    for (r->done = false; !r->done;)
-        sim_step(r->sim);
-    return r->err;
-}
-
-static void on_read(void *arg, struct read_result *res)
-{
-    struct rig *r = arg;
-
-    on_done(r, res->err, &res->why);
-    read_result_fini(&r->got);
-    r->got = *res;
-    *res = (struct read_result){0};
+    return outcome_await(&r->last, r->sim, op);
 }
 
 static const struct record *look_at(struct rig *r, struct span key)
 {
     struct read_args args = {.key = key, .want_value = true, .length = READ_ALL};
 
-    assert_int_equal(await(r, client_read(r->other->client, &args, on_read, r)), 0);
-    return &r->got.rec.rec;
+    assert_int_equal(await(r, client_read(r->other->client, &args, note_read, &r->last)), 0);
+    return &r->last.read.rec.rec;
 }
 
 static const struct record *look(struct rig *r, const char *key)
@@ -108,7 +85,7 @@ static const struct record *look(struct rig *r, const char *key)
 static void assert_value(struct rig *r, struct span key, struct span value)
 {
     assert_true(record_is_live(look_at(r, key)));
-    assert_true(span_eq(value_span(r->got.value), value));
+    assert_true(span_eq(value_span(r->last.read.value), value));
 }
 
 static void assert_text(struct rig *r, const char *key, const char *text)
@@ -177,7 +154,7 @@ static void erase(struct rig *r, const char *key)
 
 static int store(struct rig *r)
 {
-    return await(r, journal_store(r->writer->client, &r->batch, on_done, r));
+    return await(r, journal_store(r->writer->client, &r->batch, note_done, &r->last));
 }
 
 static void store_and_begin(struct rig *r)
@@ -199,7 +176,8 @@ static void commit_only(struct rig *r)
 
 static void recover(struct rig *r, const char *tree)
 {
-    assert_int_equal(await(r, journal_recover(r->other->client, span_str(tree), on_done, r)), 0);
+    assert_int_equal(
+        await(r, journal_recover(r->other->client, span_str(tree), note_done, &r->last)), 0);
 }
 
 static struct span large(void)
@@ -233,17 +211,12 @@ static int foreign_edit(void *ctx, const struct record *cur, struct value cur_va
     return f->value.data != NULL ? value_copy(f->value, &next->value) : 0;
 }
 
-static void on_written(void *arg, struct write_result *res)
-{
-    on_done(arg, res->err, &res->why);
-}
-
 /* With an id, its own next write does not take it out of the key's history. */
 static void write_foreign(struct rig *r, struct span key, struct foreign f)
 {
     struct write_args args = {.key = key, .edit = foreign_edit, .ctx = &f, .id = ++r->n_ids};
 
-    assert_int_equal(await(r, write_begin(r->other->client, &args, on_written, r)), 0);
+    assert_int_equal(await(r, write_begin(r->other->client, &args, note_written, &r->last)), 0);
 }
 
 static void rival(struct rig *r, const char *key, const char *text)
@@ -277,7 +250,7 @@ static void a_batch_stores_its_records_as_they_are(void **state)
     assert_text(r, "t/d/499", "t/d/499");
     assert_value(r, span_str("t/large"), large());
     assert_false(record_is_live(look_at(r, JOURNAL)));
-    assert_int_equal(r->got.rec.rec.seq, 2);
+    assert_int_equal(r->last.read.rec.rec.seq, 2);
 }
 
 static void one_mutation_needs_no_journal(void **state)
@@ -377,7 +350,7 @@ static void an_alias_leads_to_its_home(void **state)
         record_as_alias(&home->after, &(struct alias){home->after.rdev, 9, 7, span_str("t/home")});
     store_and_begin(r);
     assert_text(r, "t/alias", "1");
-    assert_int_equal(record_n_links(&r->got.rec.rec), 2);
+    assert_int_equal(record_n_links(&r->last.read.rec.rec), 2);
 }
 
 static void a_conflict_keeps_both_versions(void **state)
@@ -400,7 +373,7 @@ static void a_conflict_keeps_both_versions(void **state)
     assert_int_equal(store(r), 0);
     assert_int_equal(m[0].outcome, MUTATION_COPIED);
     assert_value(r, buf_span(&m[0].copy_key), span_str("ours"));
-    assert_int_not_equal(r->got.rec.rec.rdev, r->edits[0].after.rdev);
+    assert_int_not_equal(r->last.read.rec.rec.rdev, r->edits[0].after.rdev);
     assert_int_equal(m[0].theirs.rec.size, 6);
     assert_value(r, buf_span(&m[1].copy_key), large());
     assert_int_equal(m[2].outcome, MUTATION_SKIPPED);
@@ -418,7 +391,7 @@ static void a_copy_without_its_base_has_only_the_appended_bytes(void **state)
     store_and_begin(r);
     write_at(r, "t/a", LARGE_LEN, span_str("x"));
     rival(r, "t/a", "theirs");
-    read_result_fini(&r->got);
+    outcome_fini(&r->last);
     sim_run(r->sim, 200000000);
     assert_int_equal(store(r), 0);
     assert_int_equal(r->mutations[0].outcome, MUTATION_COPIED_IN_PART);
@@ -518,7 +491,7 @@ static void a_late_writer_revives_and_copies_nothing(void **state)
     assert_int_equal(r->mutations[0].outcome, MUTATION_SUPERSEDED);
     assert_false(record_is_live(look(r, "t/a")));
     assert_int_equal(redo_set_of_batch(&r->batch, &set), 0);
-    assert_int_equal(redo_outcome(&set, &set.records[0], &r->got.rec.rec, APPLIERS_MAYBE),
+    assert_int_equal(redo_outcome(&set, &set.records[0], &r->last.read.rec.rec, APPLIERS_MAYBE),
                      MUTATION_COPIED);
     conflict_copy_key(set.records[0].key, redo_id(&set, &set.records[0]), COPY_WHOLE, &copy);
     assert_false(record_is_live(look_at(r, buf_span(&copy))));
@@ -539,7 +512,7 @@ static void a_replay_that_later_batches_overtake_changes_nothing(void **state)
     put(r, "t/b", "2");
     commit_only(r);
     r->fate = SIM_HOLD;
-    late = journal_replay(r->writer->client, JOURNAL, on_done, r);
+    late = journal_replay(r->writer->client, JOURNAL, note_done, &r->last);
     sim_run(r->sim, 10000);
     assert_true(r->writer->n_held > 0);
     recover(r, "t/");
@@ -587,7 +560,8 @@ static void the_writer_merges_an_append_and_a_replay_copies_it(void **state)
         put(r, "t/log", "-A");
         r->mutations[0].delta = &delta;
         theirs = write_at(r, "t/other", 1, span_str("B"))->extent;
-        assert_int_equal(await(r, write_begin(r->other->client, &append, on_written, r)), 0);
+        assert_int_equal(await(r, write_begin(r->other->client, &append, note_written, &r->last)),
+                         0);
         if (is_replayed) {
             commit_only(r);
             recover(r, "t/");
@@ -631,7 +605,7 @@ static int replay_forged(struct rig *r)
     journal_value_fini(&value);
     redo_set_fini(&set);
     begin(r);
-    return await(r, journal_replay(r->other->client, JOURNAL, on_done, r));
+    return await(r, journal_replay(r->other->client, JOURNAL, note_done, &r->last));
 }
 
 static void a_replay_stays_in_its_tree(void **state)
@@ -678,7 +652,7 @@ static void a_dead_writers_commit_cannot_follow_a_recovery(void **state)
     put(r, "t/a", "1");
     put(r, "t/b", "2");
     r->holds_commits = true;
-    op = journal_store(r->writer->client, &r->batch, on_done, r);
+    op = journal_store(r->writer->client, &r->batch, note_done, &r->last);
     sim_run(r->sim, 10000);
     op_cancel(op);
     assert_int_equal(await(r, op), -EINTR);
@@ -765,7 +739,7 @@ static void on_staged(void *arg, struct stage_result *res)
 
     pinned_unref(e->source);
     e->source = pinned_ref(res->pinned);
-    on_done(r, res->err, &res->why);
+    note_done(&r->last, res->err, &res->why);
 }
 
 /* Adds a large file whose blocks were staged, and have expired. */
@@ -826,15 +800,15 @@ static void a_replayed_rename_that_conflicts_leaves_two_numbers(void **state)
     recover(r, "t/");
     assert_int_equal(look(r, "t/from")->rdev, number);
     assert_text(r, "t/to", "old");
-    assert_int_not_equal(r->got.rec.rec.rdev, number);
+    assert_int_not_equal(r->last.read.rec.rec.rdev, number);
     assert_int_equal(store(r), 0);
-    assert_int_equal(r->mutations[0].result.rec.rdev, r->got.rec.rec.rdev);
+    assert_int_equal(r->mutations[0].result.rec.rdev, r->last.read.rec.rec.rdev);
 }
 
 static int try_cut(struct rig *r)
 {
     struct cut *cut;
-    int err = await(r, cut_open(r->other->client, span_str("t/"), &cut, on_done, r));
+    int err = await(r, cut_open(r->other->client, span_str("t/"), &cut, note_done, &r->last));
 
     if (err == 0)
         cut_free(cut);
@@ -870,7 +844,7 @@ static void a_cut_that_waits_for_a_batch_does_not_outlast_its_timeout(void **sta
     put(r, "t/b", "2");
     sim_node_kill(&r->sim->nodes[2]);
     r->commits_on_one_node = true;
-    storing = journal_store(r->writer->client, &r->batch, on_done, r);
+    storing = journal_store(r->writer->client, &r->batch, note_done, &r->last);
     sim_run(r->sim, 100000);
     assert_non_null(cut_open(admin->client, span_str("t/"), &cut, ignore_result, NULL));
     sim_run(r->sim, 100000);
@@ -906,7 +880,7 @@ static int teardown(void **state)
     struct rig *r = *state;
 
     begin(r);
-    read_result_fini(&r->got);
+    outcome_fini(&r->last);
     sim_run(r->sim, 3000000);
     sim_free(r->sim);
     free(r);

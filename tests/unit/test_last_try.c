@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "tests/lib/unit/edits.h"
 #include "tests/lib/unit/hand.h"
 
 #define TIMEOUT_MS 5000U
@@ -51,15 +52,9 @@ static void on_listed(void *arg, struct list_result *res)
     note_result(arg, res->err, &res->why);
 }
 
-static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
-{
-    (void)ctx, (void)cur, (void)cur_value, (void)next;
-    return 0;
-}
-
 static void start_write(struct fixture *f)
 {
-    struct write_args args = {.key = KEY, .edit = edit};
+    struct write_args args = {.key = KEY, .edit = store_empty};
 
     assert_non_null(client_write(f->h.client, &args, on_written, f));
 }
@@ -259,7 +254,7 @@ static void a_late_listing_of_a_lookup_shares_that_time(void **state)
 static void a_late_fetch_of_a_write_shares_that_time(void **state)
 {
     struct fixture *f = *state;
-    struct write_args args = {.key = KEY, .edit = edit, .want_value = true};
+    struct write_args args = {.key = KEY, .edit = store_empty, .want_value = true};
     struct record stored = {.version = {10, 7, 0}, .seq = 1, .size = 3};
     const uint64_t sum = 0;
 

@@ -13,7 +13,9 @@
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
 #include "common/proto/scope.h"
+#include "tests/lib/sim/outcome.h"
 #include "tests/lib/sim/sim.h"
+#include "tests/lib/unit/edits.h"
 
 #define KEY span_str("team/a")
 #define GROUP UINT64_C(0x3132333435363738)
@@ -181,28 +183,6 @@ static void a_concealed_alias_names_no_key_and_stays_beyond_the_scope(void **sta
 
 /* --- the client ------------------------------------------------------------------------------- */
 
-struct awaited {
-    bool done;
-    struct write_result res;
-};
-
-static void on_written(void *arg, struct write_result *res)
-{
-    struct awaited *call = arg;
-
-    write_result_fini(&call->res);
-    *call = (struct awaited){true, *res};
-    *res = (struct write_result){0};
-}
-
-static int await(struct sim *s, struct op *op, struct awaited *call)
-{
-    assert_non_null(op);
-    for (call->done = false; !call->done;)
-        sim_step(s);
-    return call->res.err;
-}
-
 static int store_edit(void *ctx, const struct record *cur, struct value cur_value,
                       struct draft *next)
 {
@@ -214,21 +194,22 @@ static int store_edit(void *ctx, const struct record *cur, struct value cur_valu
 static void store(struct sim *s, struct span key, struct record r)
 {
     struct write_args args = {.key = key, .edit = store_edit, .ctx = &r, .raw = true};
-    struct awaited call = {0};
+    struct outcome call = {0};
 
-    assert_int_equal(await(s, client_write(s->clients[0]->client, &args, on_written, &call), &call),
-                     0);
-    write_result_fini(&call.res);
+    assert_int_equal(
+        outcome_await(&call, s, client_write(s->clients[0]->client, &args, note_written, &call)),
+        0);
+    outcome_fini(&call);
 }
 
-static int make_link(struct sim *s, struct link_args args, struct awaited *call)
+static int make_link(struct sim *s, struct link_args args, struct outcome *call)
 {
-    return await(s, client_link(s->clients[0]->client, &args, on_written, call), call);
+    return outcome_await(call, s, client_link(s->clients[0]->client, &args, note_written, call));
 }
 
-static void finish(struct sim *s, struct awaited *call)
+static void finish(struct sim *s, struct outcome *call)
 {
-    write_result_fini(&call->res);
+    outcome_fini(call);
     sim_run(s, 1000000);
     sim_free(s);
 }
@@ -236,7 +217,7 @@ static void finish(struct sim *s, struct awaited *call)
 static void a_file_has_at_most_so_many_names(void **state)
 {
     struct buf ids = {0};
-    struct awaited call = {0};
+    struct outcome call = {0};
     struct sim *s;
 
     (void)state;
@@ -245,11 +226,11 @@ static void a_file_has_at_most_so_many_names(void **state)
         buf_u64(&ids, id);
     store(s, KEY, home_with(buf_span(&ids)));
     assert_int_equal(make_link(s, (struct link_args){KEY, .to = span_str("b")}, &call), 0);
-    assert_int_equal(record_n_links(&call.res.rec.rec), LINKS_MAX);
-    assert_true(span_eq(buf_span(&call.res.home), KEY));
-    assert_true(call.res.rec.rec.ctime_ns != plain.ctime_ns);
+    assert_int_equal(record_n_links(&call.write.rec.rec), LINKS_MAX);
+    assert_true(span_eq(buf_span(&call.write.home), KEY));
+    assert_true(call.write.rec.rec.ctime_ns != plain.ctime_ns);
     assert_int_equal(make_link(s, (struct link_args){KEY, .to = span_str("c")}, &call), -EMLINK);
-    assert_true(call.res.certain);
+    assert_true(call.write.certain);
     buf_fini(&ids);
     finish(s, &call);
 }
@@ -257,7 +238,7 @@ static void a_file_has_at_most_so_many_names(void **state)
 static void a_link_follows_its_file_and_refuses_what_posix_does(void **state)
 {
     struct link_args args = {KEY, span_str("b"), .file = plain.rdev + 1};
-    struct awaited call = {0};
+    struct outcome call = {0};
     struct sim *s;
 
     (void)state;
@@ -273,39 +254,31 @@ static void a_link_follows_its_file_and_refuses_what_posix_does(void **state)
     store(s, span_str("c"), (struct record){.flags = RECORD_TOMBSTONE});
     args.to = span_str("c");
     assert_int_equal(make_link(s, args, &call), 0);
-    assert_int_equal(record_n_links(&call.res.rec.rec), 3);
+    assert_int_equal(record_n_links(&call.write.rec.rec), 3);
     finish(s, &call);
 }
 
 static void a_file_without_a_number_gets_one(void **state)
 {
     struct link_args args = {KEY, span_str("b"), .number = 77};
-    struct awaited call = {0};
+    struct outcome call = {0};
     struct sim *s;
 
     (void)state;
     s = sim_new_steady(3);
     store(s, KEY, (struct record){0});
     assert_int_equal(make_link(s, args, &call), 0);
-    assert_int_equal(call.res.rec.rec.rdev, 77);
+    assert_int_equal(call.write.rec.rec.rdev, 77);
     finish(s, &call);
-}
-
-static int delete_edit(void *ctx, const struct record *cur, struct value cur_value,
-                       struct draft *next)
-{
-    (void)ctx, (void)cur, (void)cur_value;
-    next->rec.flags = RECORD_TOMBSTONE;
-    return 0;
 }
 
 static void the_longest_key_has_an_internal_home(void **state)
 {
     char text[KEY_LEN_MAX];
     struct span longest = span_of(memset(text, 'k', sizeof(text)), sizeof(text));
-    struct write_args unlink = {.key = longest, .edit = delete_edit};
+    struct write_args unlink = {.key = longest, .edit = store_tombstone};
     struct link_args args = {KEY, .to = longest, .no_tokens = true};
-    struct awaited call = {0};
+    struct outcome call = {0};
     struct sim *s;
 
     (void)state;
@@ -313,11 +286,12 @@ static void the_longest_key_has_an_internal_home(void **state)
     store(s, KEY, plain);
     assert_int_equal(make_link(s, args, &call), 0);
     assert_int_equal(
-        await(s, client_write(s->clients[0]->client, &unlink, on_written, &call), &call), 0);
-    assert_int_equal(call.res.n_links_left, 1);
-    assert_int_equal(call.res.home.len, STORED_KEY_LEN_MAX);
+        outcome_await(&call, s, client_write(s->clients[0]->client, &unlink, note_written, &call)),
+        0);
+    assert_int_equal(call.write.n_links_left, 1);
+    assert_int_equal(call.write.home.len, STORED_KEY_LEN_MAX);
     assert_int_equal(make_link(s, args, &call), 0);
-    assert_int_equal(key_class_of(buf_span(&call.res.home)), KEY_HOME);
+    assert_int_equal(key_class_of(buf_span(&call.write.home)), KEY_HOME);
     finish(s, &call);
 }
 
@@ -345,15 +319,16 @@ static void a_renames_own_writes_fail_no_condition_on_the_version(void **state)
                                .ctx = &other,
                                .looks_first = true};
     struct client *c = s->clients[0]->client;
-    struct awaited call = {0};
+    struct outcome call = {0};
 
     (void)state;
     store(s, span_str("a"), plain);
     assert_int_equal(make_link(s, (struct link_args){span_str("a"), .to = args.from}, &call), 0);
-    version = call.res.rec.rec.version;
-    assert_int_equal(await(s, client_rename(c, &args, on_written, &call), &call), -ECANCELED);
+    version = call.write.rec.rec.version;
+    assert_int_equal(outcome_await(&call, s, client_rename(c, &args, note_written, &call)),
+                     -ECANCELED);
     args.ctx = &version;
-    assert_int_equal(await(s, client_rename(c, &args, on_written, &call), &call), 0);
+    assert_int_equal(outcome_await(&call, s, client_rename(c, &args, note_written, &call)), 0);
     finish(s, &call);
 }
 

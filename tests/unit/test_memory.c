@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "tests/lib/sim/sim.h"
+#include "tests/lib/unit/edits.h"
 
 #define SWEEP_MAX 5000u
 
@@ -308,13 +309,6 @@ static void on_page(void *arg, struct list_result *res)
     }
 }
 
-static int edit_make(void *ctx, const struct record *cur, struct value cur_value,
-                     struct draft *next)
-{
-    (void)ctx, (void)cur, (void)cur_value, (void)next;
-    return 0;
-}
-
 /* A key that is missing from a page would be taken for deleted. */
 static void a_page_of_a_listing_is_whole_or_an_error(void **state)
 {
@@ -325,7 +319,7 @@ static void a_page_of_a_listing_is_whole_or_an_error(void **state)
     (void)state;
     s = sim_new_steady(3);
     for (unsigned i = 0; i < 4; i++) {
-        struct write_args put = {.key = span_str(keys[i]), .edit = edit_make};
+        struct write_args put = {.key = span_str(keys[i]), .edit = store_empty};
         struct outcome o = {0};
 
         finish(s, client_write(s->clients[0]->client, &put, on_written, &o), &o);

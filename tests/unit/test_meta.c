@@ -64,14 +64,6 @@ static void stored(struct world *w, uint32_t mode)
     change(&w->a, id, NULL, (struct attr_change){.set = CHANGE_MTIME, .mtime_ns = OLD_NS});
 }
 
-static void assert_holds(struct world *w, const char *want)
-{
-    struct span value;
-
-    assert_true(testbed_get(w->bed, "f", &value));
-    assert_true(span_eq(value, span_str(want)));
-}
-
 /* --- tests ------------------------------------------------------------------------------------ */
 
 static void changing_attributes_keeps_the_time_of_a_write_that_is_not_stored_yet(void **state)
@@ -167,7 +159,7 @@ static void who_creates_a_name_first_decides_on_its_attributes(void **state)
     ino = look(&w->a).st_ino;
     put(&w->b, &w->b.root, then, "2");
     mounted_close(&w->b, then);
-    assert_holds(w, "2");
+    assert_holds(w, "f", "2");
     assert_int_equal(look(&w->b).st_mode, S_IFREG | 0600);
     assert_true(look(&w->b).st_ino == ino);
 }
@@ -182,7 +174,7 @@ static void a_chmod_by_the_second_creator_holds_all_the_same(void **state)
     mounted_close(&w->a, first);
     change(&w->b, b, then, (struct attr_change){.set = CHANGE_MODE, .mode = 0600});
     mounted_close(&w->b, then); /* without a write: the other's contents stay */
-    assert_holds(w, "1");
+    assert_holds(w, "f", "1");
     assert_int_equal(look(&w->a).st_mode, S_IFREG | 0600);
     assert_int_equal(look(&w->b).st_size, 1);
 }
@@ -207,8 +199,7 @@ struct meanwhile {
     struct mounted *m;
     struct handle *h;
     uint64_t id;
-    pthread_t thread;
-    bool joined;
+    struct side_call call;
 };
 
 static void *chmod_it(void *arg)
@@ -219,22 +210,13 @@ static void *chmod_it(void *arg)
     return NULL;
 }
 
-/* In another thread, because the chmod waits for the store that is under way. */
-static void begin_chmod(void *arg)
-{
-    struct meanwhile *w = arg;
-
-    assert_int_equal(pthread_create(&w->thread, NULL, chmod_it, w), 0);
-    w->joined = ended_early(w->thread);
-}
-
 static void a_chmod_during_the_first_store_is_not_lost(void **state)
 {
     struct world *w = *state;
     enum { NOTHING, APPENDED, WRITTEN, LOST, N }; /* LOST: the other mount creates the file first */
 
     for (int what = NOTHING; what < N; what++) {
-        struct meanwhile chmod = {.m = &w->a};
+        struct meanwhile chmod = {.m = &w->a, .call = {chmod_it, &chmod}};
         struct handle *other;
         uint64_t id;
 
@@ -246,12 +228,11 @@ static void a_chmod_during_the_first_store_is_not_lost(void **state)
         } else if (what != NOTHING) {
             put(&w->a, &w->a.root, chmod.h, "ours");
         }
-        testbed_after_write(w->bed, begin_chmod, &chmod);
+        testbed_after_write(w->bed, side_call_begin, &chmod.call);
         assert_int_equal(fs_fsync(w->a.fs, &w->a.root, chmod.h), 0);
-        if (!chmod.joined)
-            assert_int_equal(pthread_join(chmod.thread, NULL), 0);
+        assert_true(side_call_end(&chmod.call));
         mounted_close(&w->a, chmod.h);
-        assert_holds(w, what == NOTHING ? "" : what == LOST ? "theirs" : "ours");
+        assert_holds(w, "f", what == NOTHING ? "" : what == LOST ? "theirs" : "ours");
         assert_int_equal(look(&w->b).st_mode, S_IFREG | 0600);
         assert_int_equal(fs_unlink(w->a.fs, &w->a.root, 1, "f"), 0);
     }
@@ -265,27 +246,18 @@ static void *set_attribute(void *arg)
     return NULL;
 }
 
-static void begin_attribute(void *arg)
-{
-    struct meanwhile *w = arg;
-
-    assert_int_equal(pthread_create(&w->thread, NULL, set_attribute, w), 0);
-    w->joined = ended_early(w->thread);
-}
-
 static void an_extended_attribute_set_during_a_store_is_known_to_the_open_file(void **state)
 {
     struct world *w = *state;
-    struct meanwhile set = {.m = &w->a};
+    struct meanwhile set = {.m = &w->a, .call = {set_attribute, &set}};
     struct stat st;
 
     stored(w, 0644);
     set.h = open_it(&w->a, O_RDWR | O_APPEND, &set.id);
     put(&w->a, &w->a.root, set.h, " and more");
-    testbed_after_write(w->bed, begin_attribute, &set);
+    testbed_after_write(w->bed, side_call_begin, &set.call);
     assert_int_equal(fs_fsync(w->a.fs, &w->a.root, set.h), 0);
-    if (!set.joined)
-        assert_int_equal(pthread_join(set.thread, NULL), 0);
+    assert_true(side_call_end(&set.call));
     assert_int_equal(fs_getattr(w->a.fs, &w->a.root, set.id, set.h, &st), 0);
     assert_int_equal(st.st_ctim.tv_nsec, look(&w->b).st_ctim.tv_nsec);
     mounted_close(&w->a, set.h);

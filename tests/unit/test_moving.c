@@ -27,8 +27,7 @@ struct opener {
     struct caller who;
     uint64_t id;
     int flags;
-    pthread_t thread;
-    bool began, joined;
+    struct side_call call;
     int err;
     struct handle *h;
 };
@@ -47,29 +46,12 @@ static void put_large(struct world *w, uint64_t dir)
     mounted_close(b, h);
 }
 
-static uint64_t look(struct world *w, uint64_t parent, const char *name)
-{
-    struct fs_entry e;
-
-    assert_int_equal(fs_lookup(w->a.fs, &w->a.root, parent, name, &e), 0);
-    return e.id;
-}
-
 static void *open_in_thread(void *arg)
 {
     struct opener *o = arg;
 
     o->err = fs_open(o->w->a.fs, &o->who, o->id, o->flags, &o->h);
     return NULL;
-}
-
-static void begin_to_open(void *arg)
-{
-    struct opener *o = arg;
-
-    o->began = true;
-    assert_int_equal(pthread_create(&o->thread, NULL, open_in_thread, o), 0);
-    o->joined = ended_early(o->thread);
 }
 
 /* Returns the last byte of a large file, or an error. */
@@ -101,31 +83,31 @@ static int move_dir(struct world *w)
  */
 static bool open_while_renamed(unsigned n, unsigned *n_opened)
 {
-    struct opener o = {0};
+    struct opener o = {.call = {open_in_thread, &o}};
     void *state = NULL;
+    bool began;
     int last;
 
     assert_int_equal(mounts_setup(&state), 0);
     o.w = state;
     put_large(o.w, ROOT);
-    o.id = look(o.w, ROOT, "f");
+    o.id = mounted_id(&o.w->a, ROOT, "f");
     caller_begin(o.w->callers, CALL_NONE, 0, 0, 0, &o.who);
-    testbed_before_round(o.w->bed, n, begin_to_open, &o);
+    testbed_before_round(o.w->bed, n, side_call_begin, &o.call);
     assert_int_equal(rename_it(o.w), 0);
     (void)testbed_cancel_before_round(o.w->bed);
-    if (o.began && !o.joined)
-        assert_int_equal(pthread_join(o.thread, NULL), 0);
-    if (o.began && o.err == 0) {
+    began = side_call_end(&o.call);
+    if (began && o.err == 0) {
         last = last_of(o.w, &o.who, o.h);
         assert_int_equal(last, '1');
         assert_int_equal(fs_release(o.w->a.fs, &o.who, o.h), 0);
         ++*n_opened;
-    } else if (o.began) {
+    } else if (began) {
         assert_int_equal(o.err, -ESTALE); /* the kernel looks the name up again */
     }
     caller_end(&o.who);
     assert_int_equal(mounts_teardown(&state), 0);
-    return o.began;
+    return began;
 }
 
 static void a_large_file_that_is_opened_while_it_is_renamed_is_read_to_its_end(void **state)
@@ -155,7 +137,7 @@ static void what_an_open_read_before_a_rename_is_not_kept_after_it(void **state)
     assert_int_equal(mounts_setup(state), 0);
     w = *state;
     put_large(w, ROOT);
-    id = look(w, ROOT, "f");
+    id = mounted_id(&w->a, ROOT, "f");
     testbed_after_read(w->bed, rename_and_rewrite, w);
     assert_int_equal(fs_open(w->a.fs, &w->a.user, id, O_RDONLY, &h), 0);
     assert_int_equal(file_status(h->file).meta.size, 3);
@@ -168,8 +150,7 @@ static void what_an_open_read_before_a_rename_is_not_kept_after_it(void **state)
 struct reader {
     struct opener o;
     unsigned k;
-    pthread_t thread;
-    bool began, joined;
+    struct side_call call;
     int last;
 };
 
@@ -181,52 +162,41 @@ static void *read_in_thread(void *arg)
     return NULL;
 }
 
-static void begin_to_read(void *arg)
-{
-    struct reader *r = arg;
-
-    r->began = true;
-    assert_int_equal(pthread_create(&r->thread, NULL, read_in_thread, r), 0);
-    r->joined = ended_early(r->thread);
-}
-
 static void open_and_read_on(void *arg)
 {
     struct reader *r = arg;
 
-    begin_to_open(&r->o);
-    if (r->o.joined && r->o.err == 0)
-        testbed_before_round(r->o.w->bed, r->k, begin_to_read, r);
+    side_call_begin(&r->o.call);
+    if (r->o.call.state == SIDE_ENDED && r->o.err == 0)
+        testbed_before_round(r->o.w->bed, r->k, side_call_begin, &r->call);
 }
 
 /* False: the move has no n-th round. *read: it has a k-th after that. */
 static bool read_while_dir_moves(unsigned n, unsigned k, bool *read)
 {
-    struct reader r = {.k = k};
+    struct reader r = {.o.call = {open_in_thread, &r.o}, .k = k, .call = {read_in_thread, &r}};
     struct fs_entry dir;
     void *state = NULL;
+    bool began;
 
     assert_int_equal(mounts_setup_one_node(&state), 0);
     r.o.w = state;
     assert_int_equal(fs_mkdir(r.o.w->b.fs, &r.o.w->b.root, ROOT, "d", 0755, &dir), 0);
     put_large(r.o.w, dir.id);
-    r.o.id = look(r.o.w, look(r.o.w, ROOT, "d"), "f");
+    r.o.id = mounted_id(&r.o.w->a, mounted_id(&r.o.w->a, ROOT, "d"), "f");
     caller_begin(r.o.w->callers, CALL_NONE, 0, 0, 0, &r.o.who);
     testbed_before_round(r.o.w->bed, n, open_and_read_on, &r);
     assert_int_equal(move_dir(r.o.w), 0);
     (void)testbed_cancel_before_round(r.o.w->bed);
-    if (r.o.began && !r.o.joined)
-        assert_int_equal(pthread_join(r.o.thread, NULL), 0);
-    if (r.began && !r.joined)
-        assert_int_equal(pthread_join(r.thread, NULL), 0);
-    if (r.began)
+    began = side_call_end(&r.o.call);
+    *read = side_call_end(&r.call);
+    if (*read)
         assert_int_equal(r.last, '1');
-    if (r.o.began && r.o.err == 0)
+    if (began && r.o.err == 0)
         assert_int_equal(fs_release(r.o.w->a.fs, &r.o.who, r.o.h), 0);
     caller_end(&r.o.who);
     assert_int_equal(mounts_teardown(&state), 0);
-    *read = r.began;
-    return r.o.began;
+    return began;
 }
 
 static void a_large_file_that_is_opened_while_its_directory_moves_is_read_to_its_end(void **state)
@@ -253,7 +223,9 @@ static void writes_to_a_file_deleted_elsewhere_fail_though_its_directory_moved(v
 
     testbed_put(w->bed, "d/", "");
     testbed_put(w->bed, "d/g", "g");
-    assert_int_equal(fs_open(w->a.fs, &w->a.root, look(w, look(w, ROOT, "d"), "g"), O_RDWR, &h), 0);
+    assert_int_equal(fs_open(w->a.fs, &w->a.root,
+                             mounted_id(&w->a, mounted_id(&w->a, ROOT, "d"), "g"), O_RDWR, &h),
+                     0);
     mounted_write(&w->a, h, 0, "lost");
     testbed_delete(w->bed, "d/g");
     assert_int_equal(move_dir(w), 0);

@@ -17,6 +17,7 @@
 #include "common/proto/keypath.h"
 #include "fs/core/core.h"
 #include "fs/core/marker.h"
+#include "tests/lib/unit/edits.h"
 
 /* --- helpers ---------------------------------------------------------------------------------- */
 
@@ -41,7 +42,7 @@ static void follow_changes(struct world *w)
 static void hear(struct world *w, const char *key, enum feed_kind kind)
 {
     cache_on_change(fs_inodes(w->a.fs), span_str(key),
-                   (struct ballot){.counter = UINT64_MAX, .proposer = 1}, kind);
+                    (struct ballot){.counter = UINT64_MAX, .proposer = 1}, kind);
 }
 
 static void delete_elsewhere(struct world *w, const char *key)
@@ -410,18 +411,10 @@ static void a_directory_made_anew_is_listed_though_it_was_missed_in_between(void
 
 /* --- directories that are removed while they get a key ---------------------------------------- */
 
-static int to_tombstone(void *ctx, const struct record *cur, struct value cur_value,
-                        struct draft *next)
-{
-    (void)ctx, (void)cur, (void)cur_value;
-    next->rec.flags = RECORD_TOMBSTONE;
-    return 0;
-}
-
 /* Makes d for the user alone, and leaves only the vestige of its marker. */
 static void leave_a_vestige(struct world *w)
 {
-    struct write_args as_http = {.key = span_str("d/"), .edit = to_tombstone, .as_keys = true};
+    struct write_args as_http = {.key = span_str("d/"), .edit = store_tombstone, .as_keys = true};
     struct write_result res = {0};
 
     assert_int_equal(fs_mkdir(w->b.fs, &w->b.user, 1, "d", 0700, &(struct fs_entry){0}), 0);
@@ -745,12 +738,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             a_directory_that_gets_a_key_while_its_vestige_is_deleted_stays_private,
             mounts_setup_one_node, mounts_teardown),
-        cmocka_unit_test_setup_teardown(
-            a_soft_deleted_marker_is_a_tombstone_only_for_http,
-            mounts_setup_one_node, mounts_teardown),
-        cmocka_unit_test_setup_teardown(
-            rmdir_does_not_write_the_marker_of_a_directory_with_keys,
-            mounts_setup_one_node, mounts_teardown),
+        cmocka_unit_test_setup_teardown(a_soft_deleted_marker_is_a_tombstone_only_for_http,
+                                        mounts_setup_one_node, mounts_teardown),
+        cmocka_unit_test_setup_teardown(rmdir_does_not_write_the_marker_of_a_directory_with_keys,
+                                        mounts_setup_one_node, mounts_teardown),
         TEST(a_withdrawn_key_is_stored_again_if_rmdir_has_seen_it_and_failed),
         TEST(a_failed_rmdir_leaves_the_attributes_although_another_mount_was_first),
         TEST(another_mount_shows_a_half_moved_directory_whole_under_one_name),

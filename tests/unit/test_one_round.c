@@ -8,7 +8,9 @@
 #include <cmocka.h>
 
 #include "common/client/register/reservations.h"
+#include "tests/lib/sim/outcome.h"
 #include "tests/lib/sim/sim.h"
+#include "tests/lib/unit/edits.h"
 
 #define SETTLE_US 1000U
 #define ANY_SIZE UINT64_MAX
@@ -17,10 +19,7 @@ struct fixture {
     struct sim *sim;
     struct client *client; /* of the sim */
     struct client *us, *rival;
-    bool done;
-    int err;
-    bool certain;
-    struct record rec; /* of the last operation; without its spans */
+    struct outcome last;
 };
 
 static struct client *process_new(struct fixture *f, uint64_t number, const char *self_id)
@@ -65,6 +64,7 @@ static int teardown(void **state)
 {
     struct fixture *f = *state;
 
+    outcome_fini(&f->last);
     process_free(f, f->us);
     process_free(f, f->rival);
     sim_free(f->sim);
@@ -74,33 +74,16 @@ static int teardown(void **state)
 
 /* --- operations on the key "k" ---------------------------------------------------------------- */
 
-static void on_written(void *arg, struct write_result *res)
-{
-    struct fixture *f = arg;
-
-    f->done = true;
-    f->err = res->err;
-    f->certain = res->certain;
-    f->rec = res->rec.rec;
-}
-
-static void on_read(void *arg, struct read_result *res)
-{
-    on_written(arg, &(struct write_result){.err = res->err, .rec = res->rec});
-}
-
-static void on_asked(void *arg, struct ask_result *res)
-{
-    on_written(arg, &(struct write_result){.err = res->err});
-}
-
 static int await(struct fixture *f, const struct op *op)
 {
-    assert_non_null(op);
-    for (f->done = false; !f->done;)
-        sim_step(f->sim);
+    (void)outcome_await(&f->last, f->sim, op);
     sim_run(f->sim, 0);
-    return f->err;
+    return f->last.err;
+}
+
+static const struct record *written(const struct fixture *f)
+{
+    return &f->last.write.rec.rec;
 }
 
 /* Appends a byte, if the value has the size in *ctx. */
@@ -124,7 +107,7 @@ static int write_key(struct fixture *f, struct client *c, uint64_t if_size, bool
                               .reserve = reserve};
 
     sim_reset_counts(f->sim);
-    return await(f, client_write(c, &args, on_written, f));
+    return await(f, client_write(c, &args, note_written, &f->last));
 }
 
 static unsigned n_calls(const struct fixture *f, enum message_kind kind)
@@ -148,7 +131,7 @@ static void read_key(struct fixture *f, struct client *c, bool prepare)
                              .peek = true,
                              .prepare = prepare};
 
-    assert_int_equal(await(f, client_read(c, &args, on_read, f)), 0);
+    assert_int_equal(await(f, client_read(c, &args, note_read, &f->last)), 0);
 }
 
 static unsigned replica_at(const struct fixture *f, unsigned place)
@@ -161,7 +144,7 @@ static void promise(struct fixture *f, unsigned place, uint64_t counter)
     struct message m = {.kind = MSG_PREPARE, .key = span_str("k"), .ballot = {counter, 1, 0}};
     struct ask_args args = {.node = replica_at(f, place), .m = &m};
 
-    assert_int_equal(await(f, client_ask(f->client, &args, on_asked, f)), 0);
+    assert_int_equal(await(f, client_ask(f->client, &args, note_asked, &f->last)), 0);
 }
 
 /* --- what is saved ---------------------------------------------------------------------------- */
@@ -172,12 +155,12 @@ static void a_second_write_changes_only_the_step(void **state)
     struct ballot expected;
 
     assert_int_equal(append(f, f->us), 2);
-    expected = f->rec.version;
+    expected = written(f)->version;
     expected.proposer++;
     assert_int_equal(append(f, f->us), 0);
     assert_int_equal(n_calls(f, MSG_ACCEPT), 3);
     assert_int_equal(n_calls(f, MSG_READ), 0);
-    assert_int_equal(ballot_cmp(f->rec.version, expected), 0);
+    assert_int_equal(ballot_cmp(written(f)->version, expected), 0);
 }
 
 static void without_a_hint_the_third_write_takes_one_round(void **state)
@@ -198,29 +181,22 @@ static void a_read_prepares_an_absent_key_and_a_present_one(void **state)
     assert_int_equal(append(f, f->rival), 0);
     read_key(f, f->us, true);
     assert_int_equal(append(f, f->us), 0);
-    assert_int_equal(f->rec.size, 2);
-}
-
-static int allow_rename(void *ctx, const struct record *source, const struct record *target,
-                        struct record *next)
-{
-    (void)ctx, (void)source, (void)target, (void)next;
-    return 0;
+    assert_int_equal(written(f)->size, 2);
 }
 
 static void a_rename_after_a_write_prepares_only_its_target(void **state)
 {
     struct fixture *f = *state;
-    struct rename_args args = {.from = span_str("k"), .to = span_str("to"), .edit = allow_rename};
+    struct rename_args args = {.from = span_str("k"), .to = span_str("to"), .edit = any_target};
 
     append(f, f->us);
     sim_reset_counts(f->sim);
-    assert_int_equal(await(f, client_rename(f->us, &args, on_written, f)), 0);
+    assert_int_equal(await(f, client_rename(f->us, &args, note_written, &f->last)), 0);
     sim_run(f->sim, SETTLE_US);
     assert_int_equal(n_calls(f, MSG_PREPARE), 2);
     assert_int_equal(n_calls(f, MSG_ACCEPT), 9);
     read_key(f, f->rival, false);
-    assert_false(record_is_live(&f->rec));
+    assert_false(record_is_live(&f->last.read.rec.rec));
 }
 
 static void a_node_asks_itself_first(void **state)
@@ -247,7 +223,7 @@ static void the_step_never_wraps(void **state)
 
     for (unsigned i = 0; i < BALLOT_STEP_MAX + 10; i++) {
         n_prepares += append(f, f->us);
-        assert_int_equal(ballot_owner(f->rec.version), client_options(f->us)->proposer);
+        assert_int_equal(ballot_owner(written(f)->version), client_options(f->us)->proposer);
     }
     assert_int_equal(n_prepares, 4);
 }
@@ -267,7 +243,7 @@ static void write_to_a_minority(struct fixture *f)
     uint64_t any = ANY_SIZE;
     struct write_args args = {
         .key = span_str("k"), .edit = append_edit, .ctx = &any, .want_value = true};
-    struct op *op = client_write(f->us, &args, on_written, f);
+    struct op *op = client_write(f->us, &args, note_written, &f->last);
 
     for (unsigned place = 1; place < 3; place++)
         f->sim->nodes[replica_at(f, place)].delay_us = 5000000;
@@ -284,9 +260,9 @@ static void a_step_is_tried_once(void **state)
 
     append(f, f->us);
     write_to_a_minority(f);
-    assert_false(f->certain);
+    assert_false(f->last.write.certain);
     assert_int_equal(append(f, f->us), 2);
-    assert_int_equal(f->rec.size, 3);
+    assert_int_equal(written(f)->size, 3);
 }
 
 static void a_condition_that_fails_on_the_kept_record_proves_nothing(void **state)
@@ -296,7 +272,7 @@ static void a_condition_that_fails_on_the_kept_record_proves_nothing(void **stat
     append(f, f->us);
     append(f, f->rival);
     assert_int_equal(write_key(f, f->us, 2, true), 0);
-    assert_int_equal(f->rec.size, 3);
+    assert_int_equal(written(f)->size, 3);
 }
 
 static void a_condition_that_holds_only_on_the_kept_record_fails(void **state)
@@ -306,8 +282,8 @@ static void a_condition_that_holds_only_on_the_kept_record_fails(void **state)
     append(f, f->us);
     append(f, f->rival);
     assert_int_equal(write_key(f, f->us, 1, true), -ECANCELED);
-    assert_true(f->certain);
-    assert_int_equal(f->rec.size, 2);
+    assert_true(f->last.write.certain);
+    assert_int_equal(written(f)->size, 2);
 }
 
 static void a_refused_write_that_a_minority_stored_applies_once(void **state)
@@ -318,7 +294,7 @@ static void a_refused_write_that_a_minority_stored_applies_once(void **state)
     promise(f, 1, f->sim->now_us);
     promise(f, 2, f->sim->now_us);
     assert_true(append(f, f->us) > 0);
-    assert_int_equal(f->rec.size, 2);
+    assert_int_equal(written(f)->size, 2);
 }
 
 static void a_busy_rival_does_not_hide_the_outcome(void **state)
@@ -330,7 +306,7 @@ static void a_busy_rival_does_not_hide_the_outcome(void **state)
         append(f, f->rival);
     append(f, f->us);
     assert_int_equal(n_calls(f, MSG_ACCEPT), 6);
-    assert_int_equal(f->rec.size, 3 * RECENT_MAX + 1);
+    assert_int_equal(written(f)->size, 3 * RECENT_MAX + 1);
 }
 
 /* The write expects an empty value, and its process knows that writers queue for the key. */
@@ -344,7 +320,7 @@ static void lose_beside_a_queue(struct fixture *f, bool expects_version)
 
     reservations_note_queue(client_options(f->us)->reservations, args.key, true, f->sim->now_us);
     sim_reset_counts(f->sim);
-    assert_int_equal(await(f, client_write(f->us, &args, on_written, f)), -ECANCELED);
+    assert_int_equal(await(f, client_write(f->us, &args, note_written, &f->last)), -ECANCELED);
 }
 
 static void a_write_whose_version_is_gone_takes_no_turn(void **state)
@@ -356,7 +332,7 @@ static void a_write_whose_version_is_gone_takes_no_turn(void **state)
         struct message hello = {.kind = MSG_HELLO, .node = MESSAGE_NODE_NONE};
         struct ask_args args = {.node = node, .m = &hello};
 
-        assert_int_equal(await(f, client_ask(f->us, &args, on_asked, f)), 0);
+        assert_int_equal(await(f, client_ask(f->us, &args, note_asked, &f->last)), 0);
     }
     lose_beside_a_queue(f, true);
     assert_int_equal(n_calls(f, MSG_TURN), 0);
@@ -436,7 +412,7 @@ static void a_version_tells_the_second_of_its_write(void **state)
     append(f, f->us);
     sim_run(f->sim, SETTLE_US);
     append(f, f->us);
-    assert_int_equal(f->rec.version.counter / 1000000, f->sim->now_us / 1000000);
+    assert_int_equal(written(f)->version.counter / 1000000, f->sim->now_us / 1000000);
 }
 
 static void without_a_quorum_nothing_is_stored(void **state)
@@ -449,7 +425,7 @@ static void without_a_quorum_nothing_is_stored(void **state)
         health_failed(f->sim->clients[0]->health, node, f->sim->now_us, -ECONNREFUSED);
     }
     assert_int_equal(write_key(f, f->us, ANY_SIZE, true), -EHOSTDOWN);
-    assert_true(f->certain);
+    assert_true(f->last.write.certain);
 }
 
 /* Reserves n keys, and returns how many of the last ones are kept. */

@@ -16,6 +16,7 @@
 #include "common/base/limits.h"
 #include "common/client/round/op.h"
 #include "common/proto/status.h"
+#include "tests/lib/unit/edits.h"
 #include "tests/lib/unit/hand.h"
 
 struct fixture {
@@ -727,10 +728,8 @@ static void a_long_value_whose_size_is_known_travels_once(void **state)
     uint8_t *bytes = calloc(1, size);
     struct buf sums = {0};
     struct record rec = newer;
-    struct read_args args = {.key = span_str("k"),
-                             .want_value = true,
-                             .length = size,
-                             .pin = rec.version};
+    struct read_args args = {
+        .key = span_str("k"), .want_value = true, .length = size, .pin = rec.version};
 
     assert_non_null(client_read(f->h.client, &args, on_long_value, f));
     assert_non_null(bytes);
@@ -1218,12 +1217,6 @@ static void load_does_not_reorder_replicas(void **state)
     }
 }
 
-static int edit_empty(void *ctx, const struct record *cur, struct value value, struct draft *next)
-{
-    (void)ctx, (void)cur, (void)value, (void)next;
-    return 0;
-}
-
 static void on_written(void *arg, struct write_result *res)
 {
     (void)arg, (void)res;
@@ -1233,7 +1226,7 @@ static void on_written(void *arg, struct write_result *res)
 static void the_accept_to_a_far_replica_is_the_spare_one(void **state)
 {
     struct fixture *f = *state;
-    struct write_args args = {.key = span_str("k"), .edit = edit_empty};
+    struct write_args args = {.key = span_str("k"), .edit = store_empty};
     struct op *op;
 
     make_remote(f);
@@ -1291,8 +1284,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(
             an_older_record_that_a_majority_has_is_read_if_the_newest_is_damaged, setup,
             hand_teardown),
-        cmocka_unit_test_setup_teardown(an_error_of_the_clients_own_disk_is_no_damage,
-                                        setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(an_error_of_the_clients_own_disk_is_no_damage, setup,
+                                        hand_teardown),
         cmocka_unit_test_setup_teardown(a_key_that_is_damaged_on_every_replica_is_reported_at_once,
                                         setup, hand_teardown),
         cmocka_unit_test_setup_teardown(
@@ -1343,20 +1336,19 @@ int main(void)
             hand_teardown),
         cmocka_unit_test_setup_teardown(a_read_that_needed_a_third_needs_it_followed_as_well, setup,
                                         hand_teardown),
-        cmocka_unit_test_setup_teardown(
-            a_late_record_does_not_make_the_value_travel_twice, setup, hand_teardown),
-        cmocka_unit_test_setup_teardown(
-            a_value_that_stops_arriving_is_asked_for_again, setup, hand_teardown),
-        cmocka_unit_test_setup_teardown(
-            a_pinned_read_asks_no_third_replica_while_the_second_sends, setup, hand_teardown),
-        cmocka_unit_test_setup_teardown(
-            reads_share_the_window_and_never_wait_for_it, setup, hand_teardown),
-        cmocka_unit_test_setup_teardown(
-            a_far_replica_is_asked_last_until_a_probe_finds_it_near, setup, hand_teardown),
-        cmocka_unit_test_setup_teardown(
-            load_does_not_reorder_replicas, setup, hand_teardown),
-        cmocka_unit_test_setup_teardown(
-            the_accept_to_a_far_replica_is_the_spare_one, setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(a_late_record_does_not_make_the_value_travel_twice, setup,
+                                        hand_teardown),
+        cmocka_unit_test_setup_teardown(a_value_that_stops_arriving_is_asked_for_again, setup,
+                                        hand_teardown),
+        cmocka_unit_test_setup_teardown(a_pinned_read_asks_no_third_replica_while_the_second_sends,
+                                        setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(reads_share_the_window_and_never_wait_for_it, setup,
+                                        hand_teardown),
+        cmocka_unit_test_setup_teardown(a_far_replica_is_asked_last_until_a_probe_finds_it_near,
+                                        setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(load_does_not_reorder_replicas, setup, hand_teardown),
+        cmocka_unit_test_setup_teardown(the_accept_to_a_far_replica_is_the_spare_one, setup,
+                                        hand_teardown),
     };
 
     return cmocka_run_group_tests_name("read", tests, NULL, NULL);

@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "tests/lib/sim/sim.h"
+#include "tests/lib/unit/edits.h"
 
 #define MINUTE_US UINT64_C(60000000)
 #define AGE_MINUTES 60U
@@ -45,13 +46,6 @@ int __wrap_cluster_run(struct cluster *c, cluster_start_fn *start, void *args, s
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
-static int delete_edit(void *ctx, const struct record *cur, struct value value, struct draft *next)
-{
-    (void)ctx, (void)cur, (void)value;
-    next->rec.flags = RECORD_TOMBSTONE;
-    return 0;
-}
-
 static void on_deleted(void *arg, struct write_result *res)
 {
     (void)arg;
@@ -77,7 +71,7 @@ static void reap_for(struct reaper *r, unsigned n_minutes)
 
 static void only_an_old_tombstone_is_reaped(void **state)
 {
-    struct write_args args = {.key = KEY, .edit = delete_edit};
+    struct write_args args = {.key = KEY, .edit = store_tombstone};
     struct reaper_opts opts = {.age_us = AGE_MINUTES * MINUTE_US};
     struct reaper *r;
 

@@ -27,14 +27,6 @@ static int rename_with(struct mounted *m, _Atomic uint64_t *progress, unsigned f
     return err;
 }
 
-static void assert_holds(struct world *w, const char *key, const char *want)
-{
-    struct span value;
-
-    assert_int_equal(testbed_get(w->bed, key, &value), want != NULL);
-    assert_true(want == NULL || span_eq(value, span_str(want)));
-}
-
 /* The old worker's connections end after each possible number of rounds. */
 static void it_succeeds_wherever_the_crash_comes(void **state)
 {

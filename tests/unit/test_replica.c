@@ -308,19 +308,6 @@ static void versions_only_grow_however_many_store_at_once(void **state)
     got_fini(&g);
 }
 
-static int failing_put(struct store *s, struct span key, struct span record, struct span value,
-                       struct store_file *file, bool keep)
-{
-    (void)s, (void)key, (void)record, (void)value, (void)file, (void)keep;
-    return -EIO;
-}
-
-static int failing_probe(struct store *s)
-{
-    (void)s;
-    return -EIO;
-}
-
 /* Otherwise it could promise with the old record, and have the new one after a restart. */
 static void after_a_failed_put_nothing_is_promised_until_the_store_can_write_again(void **state)
 {
@@ -1202,7 +1189,7 @@ static void a_conditional_read_leaves_out_a_value_that_is_held_or_too_long(void 
     } cases[] = {
         {0, value.len, 0, value.len, value.len}, {0, value.len, id + 1, value.len, value.len},
         {0, value.len, id, value.len, 0},        {0, value.len, 0, value.len - 1, 0},
-        {5, 1, 0, CHUNK_SIZE, CHUNK_SIZE},      {5, 1, 0, CHUNK_SIZE - 1, 0},
+        {5, 1, 0, CHUNK_SIZE, CHUNK_SIZE},       {5, 1, 0, CHUNK_SIZE - 1, 0},
         {CHUNK_SIZE, value.len, 0, 100, 100},    {CHUNK_SIZE - 1, 2, 0, CHUNK_SIZE, 0},
     };
 

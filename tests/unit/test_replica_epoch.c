@@ -165,19 +165,6 @@ static void requests_admitted_before_an_install_are_not_carried_out(void **state
     assert_true(ballot_is_none(got.a.record.version));
 }
 
-static int fail_put(struct store *s, struct span key, struct span record, struct span value,
-                    struct store_file *file, bool keep)
-{
-    (void)s, (void)key, (void)record, (void)value, (void)file, (void)keep;
-    return -EIO;
-}
-
-static int fail_probe(struct store *s)
-{
-    (void)s;
-    return -EIO;
-}
-
 /* The record could show at the next start, after a bulk copy has listed this node without it. */
 static void no_epoch_is_installed_while_a_failed_put_is_in_doubt(void **state)
 {
@@ -185,8 +172,8 @@ static void no_epoch_is_installed_while_a_failed_put_is_in_doubt(void **state)
     struct store_ops failing = *working;
 
     (void)state;
-    failing.put = fail_put;
-    failing.probe = fail_probe;
+    failing.put = failing_put;
+    failing.probe = failing_probe;
     f->store->ops = &failing;
     assert_int_equal(ask(accept_of("k", 0, 5, 0)), 503);
     change(NODE_ADD, "n3", "h3:1", 0, LAYOUT_MOVING);

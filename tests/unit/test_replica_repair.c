@@ -596,22 +596,9 @@ static void a_tombstone_of_other_nodes_is_not_this_ones_to_drop(void **state)
     got_fini(&g);
 }
 
-static int failing_put(struct store *s, struct span key, struct span record, struct span value,
-                       struct store_file *file, bool keep)
-{
-    (void)s, (void)key, (void)record, (void)value, (void)file, (void)keep;
-    return -EIO;
-}
-
 static int failing_drop(struct store *s, struct span key)
 {
     (void)s, (void)key;
-    return -EIO;
-}
-
-static int failing_probe(struct store *s)
-{
-    (void)s;
     return -EIO;
 }
 

@@ -11,7 +11,9 @@
 #include <cmocka.h>
 
 #include "common/proto/rename_note.h"
+#include "tests/lib/sim/outcome.h"
 #include "tests/lib/sim/sim.h"
+#include "tests/lib/unit/edits.h"
 
 #define FILE_ID 7U
 #define STEPS_MAX 100U
@@ -29,8 +31,7 @@ struct append {
     struct pinned *bytes;
     struct extent extents[2];
     struct patch patch;
-    bool done;
-    struct write_result res;
+    struct outcome last;
 };
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
@@ -48,16 +49,6 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     next->replaces = a->replaces;
     next->rec.rdev = FILE_ID;
     return 0;
-}
-
-static void on_written(void *arg, struct write_result *res)
-{
-    struct append *a = arg;
-
-    write_result_fini(&a->res);
-    a->res = *res;
-    *res = (struct write_result){0};
-    a->done = true;
 }
 
 static struct op *start(struct append *a, const char *key)
@@ -78,23 +69,23 @@ static struct op *start(struct append *a, const char *key)
         a->bytes = pinned_of_value((struct value){blob, blob->data, a->len});
         blob_unref(blob);
     }
-    a->done = false;
-    op = client_write(sim->clients[0]->client, &args, on_written, a);
+    a->last.done = false;
+    op = client_write(sim->clients[0]->client, &args, note_written, &a->last);
     assert_non_null(op);
     return op;
 }
 
 static int await(struct append *a)
 {
-    while (!a->done)
+    while (!a->last.done)
         sim_step(sim);
-    return a->res.err;
+    return a->last.err;
 }
 
 static void append_fini(struct append *a)
 {
     write_resume_fini(&a->resume);
-    write_result_fini(&a->res);
+    outcome_fini(&a->last);
     pinned_unref(a->bytes);
 }
 
@@ -107,60 +98,38 @@ static void write_other(const char *key, bool replaces)
     append_fini(&other);
 }
 
-static int any_target(void *ctx, const struct record *source, const struct record *target,
-                      struct record *next)
-{
-    (void)ctx, (void)source, (void)target, (void)next;
-    return 0;
-}
-
 static void rename_file(const char *from, const char *to)
 {
     struct rename_args args = {.from = span_str(from), .to = span_str(to), .edit = any_target};
     struct append result = {0};
 
-    assert_non_null(client_rename(sim->clients[0]->client, &args, on_written, &result));
+    assert_non_null(client_rename(sim->clients[0]->client, &args, note_written, &result.last));
     assert_int_equal(await(&result), 0);
     append_fini(&result);
-}
-
-static void on_read(void *arg, struct read_result *res)
-{
-    size_t *n = arg;
-
-    assert_int_equal(res->err, 0);
-    *n = 0;
-    for (size_t i = 0; i < res->value.len; i++)
-        *n += res->value.data[i] == 'x';
 }
 
 static size_t count_appended(void)
 {
     struct read_args args = {
         .key = span_str("a"), .file = FILE_ID, .want_value = true, .length = READ_ALL};
-    size_t n = SIZE_MAX;
+    struct outcome o = {0};
+    struct op *op = client_read(sim->clients[0]->client, &args, note_read, &o);
+    size_t n = 0;
 
-    assert_non_null(client_read(sim->clients[0]->client, &args, on_read, &n));
-    while (n == SIZE_MAX)
-        sim_step(sim);
+    assert_int_equal(outcome_await(&o, sim, op), 0);
+    for (size_t i = 0; i < o.read.value.len; i++)
+        n += o.read.value.data[i] == 'x';
+    outcome_fini(&o);
     return n;
-}
-
-static int to_tombstone(void *ctx, const struct record *cur, struct value cur_value,
-                        struct draft *next)
-{
-    (void)ctx, (void)cur, (void)cur_value;
-    next->rec = (struct record){.flags = RECORD_TOMBSTONE};
-    return 0;
 }
 
 /* Deletes the key, and drops its tombstone from all replicas ten minutes later. */
 static void purge(const char *key)
 {
-    struct write_args args = {.key = span_str(key), .edit = to_tombstone};
+    struct write_args args = {.key = span_str(key), .edit = store_tombstone};
     struct append result = {0};
 
-    assert_non_null(client_write(sim->clients[0]->client, &args, on_written, &result));
+    assert_non_null(client_write(sim->clients[0]->client, &args, note_written, &result.last));
     assert_int_equal(await(&result), 0);
     append_fini(&result);
     sim_run(sim, 600000000);
@@ -185,12 +154,12 @@ static bool cut_and_resume(struct append a, struct meanwhile m, const char *key,
     struct op *op = start(&a, "a");
     bool was_cut, in_doubt, applied;
 
-    for (unsigned i = 0; i < n_steps && !a.done; i++)
+    for (unsigned i = 0; i < n_steps && !a.last.done; i++)
         sim_step(sim);
-    was_cut = !a.done;
+    was_cut = !a.last.done;
     if (was_cut)
         op_cancel(op);
-    in_doubt = await(&a) < 0 && !a.res.certain;
+    in_doubt = await(&a) < 0 && !a.last.write.certain;
     for (unsigned i = 0; i < m.n_appends; i++)
         write_other("a", false);
     applied = m.n_appends > 0 && count_appended() > 0;
@@ -204,14 +173,14 @@ static bool cut_and_resume(struct append a, struct meanwhile m, const char *key,
     start(&a, key);
     if (await(&a) == 0) {
         assert_int_equal(count_appended(), m.replace && applied ? 0 : a.len);
-        assert_int_equal(record_file_id(&a.res.rec.rec), FILE_ID);
-        assert_int_equal(pinned_size(a.res.pinned), a.res.rec.rec.size);
-        assert_int_equal(a.res.moved_to.len > 0, m.rename && key[0] == 'a');
-        t->n_applied += in_doubt && a.res.rec_is == WRITE_SUPERSEDED;
-        t->n_void += in_doubt && a.res.rec_is == WRITE_AS_DRAFTED;
+        assert_int_equal(record_file_id(&a.last.write.rec.rec), FILE_ID);
+        assert_int_equal(pinned_size(a.last.write.pinned), a.last.write.rec.rec.size);
+        assert_int_equal(a.last.write.moved_to.len > 0, m.rename && key[0] == 'a');
+        t->n_applied += in_doubt && a.last.write.rec_is == WRITE_SUPERSEDED;
+        t->n_void += in_doubt && a.last.write.rec_is == WRITE_AS_DRAFTED;
     } else {
-        assert_int_equal(a.res.err, -ESTALE);
-        assert_false(a.res.certain);
+        assert_int_equal(a.last.write.err, -ESTALE);
+        assert_false(a.last.write.certain);
         t->n_refused++;
     }
     append_fini(&a);

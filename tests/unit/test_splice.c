@@ -8,7 +8,9 @@
 
 #include <cmocka.h>
 
+#include "tests/lib/sim/outcome.h"
 #include "tests/lib/sim/sim.h"
+#include "tests/lib/unit/edits.h"
 
 #define SIZE 60000U
 #define LINE 80U
@@ -22,8 +24,7 @@ struct fixture {
     size_t size;       /* that the next write stores of them */
     uint64_t n_served; /* bytes of values in responses */
     unsigned n_full;   /* nodes below this number have no room for values */
-    bool done;
-    int err;
+    struct outcome last;
 };
 
 static int serve(struct sim_tap *tap, struct sim_node *n, const struct sim_client *from,
@@ -44,14 +45,6 @@ static int serve(struct sim_tap *tap, struct sim_node *n, const struct sim_clien
     return err;
 }
 
-static void on_written(void *arg, struct write_result *res)
-{
-    struct fixture *f = arg;
-
-    f->done = true;
-    f->err = res->err;
-}
-
 static void reset_counts(struct fixture *f)
 {
     sim_reset_counts(f->sim);
@@ -61,11 +54,9 @@ static void reset_counts(struct fixture *f)
 /* Also waits for the replicas beyond the quorum, and for the clearing of a rename. */
 static int await(struct fixture *f, const struct op *op)
 {
-    assert_non_null(op);
-    for (f->done = false; !f->done;)
-        sim_step(f->sim);
+    (void)outcome_await(&f->last, f->sim, op);
     sim_drain(f->sim);
-    return f->err;
+    return f->last.err;
 }
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
@@ -82,22 +73,15 @@ static int store(struct fixture *f, const char *key, size_t size)
 
     reset_counts(f);
     f->size = size;
-    return await(f, client_write(f->client, &args, on_written, f));
-}
-
-static int replace_any(void *ctx, const struct record *source, const struct record *target,
-                       struct record *next)
-{
-    (void)ctx, (void)source, (void)target, (void)next;
-    return 0;
+    return await(f, client_write(f->client, &args, note_written, &f->last));
 }
 
 static int move(struct fixture *f, const char *from, const char *to)
 {
-    struct rename_args args = {.from = span_str(from), .to = span_str(to), .edit = replace_any};
+    struct rename_args args = {.from = span_str(from), .to = span_str(to), .edit = any_target};
 
     reset_counts(f);
-    return await(f, client_rename(f->client, &args, on_written, f));
+    return await(f, client_rename(f->client, &args, note_written, &f->last));
 }
 
 static int add_link(struct fixture *f, const char *from, const char *to, bool has_links)
@@ -105,7 +89,7 @@ static int add_link(struct fixture *f, const char *from, const char *to, bool ha
     struct link_args args = {.from = span_str(from), .to = span_str(to), .has_links = has_links};
 
     reset_counts(f);
-    return await(f, client_link(f->client, &args, on_written, f));
+    return await(f, client_link(f->client, &args, note_written, &f->last));
 }
 
 static void assert_sent(const struct fixture *f, uint64_t to_others, uint64_t to_last)
@@ -165,6 +149,7 @@ static int teardown(void **state)
 {
     struct fixture *f = *state;
 
+    outcome_fini(&f->last);
     sim_free(f->sim);
     test_free(f);
     return 0;

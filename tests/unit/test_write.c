@@ -14,6 +14,7 @@
 
 #include "common/client/round/op.h"
 #include "tests/lib/stores/flat_writer.h"
+#include "tests/lib/unit/edits.h"
 #include "tests/lib/unit/hand.h"
 #include "tests/lib/unit/layouts.h"
 
@@ -44,15 +45,6 @@ static int teardown(void **state)
 
 /* --- helpers ---------------------------------------------------------------------------------- */
 
-static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
-{
-    (void)ctx;
-    (void)cur;
-    (void)cur_value;
-    (void)next; /* an empty value */
-    return 0;
-}
-
 static void on_write(void *arg, struct write_result *res)
 {
     struct outcome *o = arg;
@@ -68,7 +60,8 @@ static void on_write(void *arg, struct write_result *res)
 
 static void start(struct hand *h, struct outcome *o, const char *key, uint32_t report_ms)
 {
-    struct write_args args = {.key = span_str(key), .edit = edit, .report_wait_ms = report_ms};
+    struct write_args args = {
+        .key = span_str(key), .edit = store_empty, .report_wait_ms = report_ms};
 
     *o = (struct outcome){.h = h};
     assert_non_null(client_write(h->client, &args, on_write, o));
@@ -527,7 +520,7 @@ static void the_present_value_is_not_fetched_again_for_the_next_try(void **state
 /* Starts an append to a long value, which neither of two answers brings along. */
 static void start_long_append(struct hand *h, struct outcome *o)
 {
-    struct write_args args = {.key = span_str("k"), .edit = edit, .want_value = true};
+    struct write_args args = {.key = span_str("k"), .edit = store_empty, .want_value = true};
     uint64_t sums[2] = {0};
     struct answer a = {.kind = ANS_PROMISE,
                        .record = {.version = {5, 1, 0},
@@ -599,7 +592,7 @@ static int edit_in_next_epoch(void *ctx, const struct record *cur, struct value 
     if (membership_layout(h->membership)->epoch == 0)
         test_change_node(h->membership, (struct node_change){NODE_ADD, "n3", .addr = "h3:1"},
                          LAYOUT_JOINING);
-    return edit(NULL, cur, cur_value, next);
+    return store_empty(NULL, cur, cur_value, next);
 }
 
 static void an_attempt_stays_in_the_epoch_of_its_prepare(void **state)

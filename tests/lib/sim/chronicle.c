@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "common/base/minmax.h"
+#include "tests/lib/unit/edits.h"
 
 #define N_KINDS (STEP_MOVE + 1)
 
@@ -148,13 +149,6 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     return 0;
 }
 
-static int replace_any(void *ctx, const struct record *source, const struct record *target,
-                       struct record *next)
-{
-    (void)ctx, (void)source, (void)target, (void)next;
-    return 0;
-}
-
 static struct op *start_step(struct chronicler *w, const struct step *s, unsigned index)
 {
     struct client *c = w->client->client;
@@ -169,7 +163,7 @@ static struct op *start_step(struct chronicler *w, const struct step *s, unsigne
     snprintf(w->from, sizeof(w->from), "%c%u/%u", s->after.place, index, s->name);
     snprintf(w->to, sizeof(w->to), "%c%u/%u", s->after.place, index, s->to);
     write.key = span_str(w->from);
-    w->rename = (struct rename_args){write.key, span_str(w->to), .edit = replace_any};
+    w->rename = (struct rename_args){write.key, span_str(w->to), .edit = any_target};
     w->link = (struct link_args){.from = write.key, .to = span_str(w->to)};
     if (s->kind == STEP_RENAME)
         return client_rename(c, &w->rename, on_written, w);

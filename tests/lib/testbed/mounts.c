@@ -190,3 +190,36 @@ bool ended_early(pthread_t thread)
     }
     return true;
 }
+
+void side_call_begin(void *call)
+{
+    struct side_call *c = call;
+
+    assert_int_equal(pthread_create(&c->thread, NULL, c->fn, c->arg), 0);
+    c->state = ended_early(c->thread) ? SIDE_ENDED : SIDE_WAITING;
+}
+
+bool side_call_end(struct side_call *call)
+{
+    if (call->state == SIDE_WAITING) {
+        assert_int_equal(pthread_join(call->thread, NULL), 0);
+        call->state = SIDE_ENDED;
+    }
+    return call->state == SIDE_ENDED;
+}
+
+uint64_t mounted_id(struct mounted *m, uint64_t parent, const char *name)
+{
+    struct fs_entry e;
+
+    assert_int_equal(fs_lookup(m->fs, &m->root, parent, name, &e), 0);
+    return e.id;
+}
+
+void assert_holds(struct world *w, const char *key, const char *want)
+{
+    struct span value;
+
+    assert_int_equal(testbed_get(w->bed, key, &value), want != NULL);
+    assert_true(want == NULL || span_eq(value, span_str(want)));
+}

@@ -22,8 +22,8 @@ struct world {
 };
 
 /* *state is a struct world. */
-int mounts_setup(void **state); /* three nodes */
-int mounts_setup_one_node(void **state); /* quicker, for much data or many repetitions */
+int mounts_setup(void **state);              /* three nodes */
+int mounts_setup_one_node(void **state);     /* quicker, for much data or many repetitions */
 int mounts_setup_write_behind(void **state); /* which only mount a has */
 int mounts_teardown(void **state);
 
@@ -41,10 +41,28 @@ void mounted_close(struct mounted *m, struct handle *h);
 /* Like `echo -n text > name`. */
 void mounted_put(struct mounted *m, const char *name, const char *text);
 
+/* Returns the inode of a name that exists. */
+uint64_t mounted_id(struct mounted *m, uint64_t parent, const char *name);
+/* Checks the stored value. NULL: the key is absent. */
+void assert_holds(struct world *w, const char *key, const char *want);
+
 /*
  * Lets a thread go as far as it can. True: it has ended, and is joined. False: it waits in the core
  * for another call.
  */
 bool ended_early(pthread_t thread);
+
+/* A call on its own thread, since it may have to wait for the test's call that is under way. */
+struct side_call {
+    void *(*fn)(void *arg);
+    void *arg;
+    enum { SIDE_NOT_BEGUN, SIDE_WAITING, SIDE_ENDED } state;
+    pthread_t thread;
+};
+
+/* Starts a struct side_call, and lets it go as far as it can. Fits the testbed's hooks. */
+void side_call_begin(void *call);
+/* Waits for its end. False: it has not begun. */
+bool side_call_end(struct side_call *call);
 
 #endif

@@ -72,7 +72,6 @@ void testbed_plant(struct testbed *t, const char *key, struct span value);
 void testbed_symlink(struct testbed *t, const char *key, const char *target);
 void testbed_delete(struct testbed *t, const char *key);
 void testbed_rename(struct testbed *t, const char *from, const char *to); /* one key */
-void testbed_settle(struct testbed *t, const char *key); /* a new version of the same record */
 /* Writes the key unchanged, as so many processes would that `recent` shows no earlier write. */
 void testbed_hide_writes(struct testbed *t, const char *key);
 

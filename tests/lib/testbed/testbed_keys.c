@@ -4,6 +4,8 @@
 #include <assert.h>
 #include <sys/stat.h>
 
+#include "tests/lib/unit/edits.h"
+
 enum keeps { KEEPS_NOTHING, KEEPS_PLAIN_KEY, KEEPS_ATTRIBUTES, KEEPS_GENERATION };
 
 struct key_change {
@@ -102,28 +104,13 @@ void testbed_delete(struct testbed *t, const char *key)
     change(t, span_str(key), (struct key_change){0});
 }
 
-static int replace_target(void *ctx, const struct record *source, const struct record *target,
-                          struct record *next)
-{
-    (void)ctx, (void)source, (void)target, (void)next;
-    return 0;
-}
-
 void testbed_rename(struct testbed *t, const char *from, const char *to)
 {
-    struct rename_args args = {.from = span_str(from), .to = span_str(to), .edit = replace_target};
+    struct rename_args args = {.from = span_str(from), .to = span_str(to), .edit = any_target};
     struct write_result res = {0};
 
     (void)cluster_rename(t->clients[0], &args, NULL, &res);
     check_write("renaming a key", &res);
-}
-
-void testbed_settle(struct testbed *t, const char *key)
-{
-    struct write_result res = {0};
-
-    (void)cluster_settle(t->clients[0], &(struct settle_args){.key = span_str(key)}, NULL, &res);
-    check_write("settling a key", &res);
 }
 
 static int keep_all(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)

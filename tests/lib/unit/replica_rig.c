@@ -1,6 +1,7 @@
 /* replica_rig.c - one replica over the in-memory store, and functions that send it messages. */
 #include "tests/lib/unit/replica_rig.h"
 
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -256,6 +257,16 @@ void rig_assert_value(const struct got *g, const char *text)
 {
     assert_true(g->a.has_value);
     assert_true(span_eq(g->value, span_str(text)));
+}
+
+int failing_put(struct store *, struct span, struct span, struct span, struct store_file *, bool)
+{
+    return -EIO;
+}
+
+int failing_probe(struct store *)
+{
+    return -EIO;
 }
 
 struct span rig_pattern(size_t len)

@@ -71,6 +71,11 @@ void rig_damage(struct rig *f, const char *key);
 /* Stores a value of this size and version, whose byte `at` is not as its record says. */
 void rig_damage_value(struct rig *f, const char *key, uint64_t counter, size_t size, size_t at);
 
+/* For a copy of a store's operations. Both return -EIO. */
+int failing_put(struct store *s, struct span key, struct span record, struct span value,
+                struct store_file *file, bool keep);
+int failing_probe(struct store *s);
+
 /* Returns bytes in which no two chunks are alike. rig_span_free() frees them. */
 struct span rig_pattern(size_t len);
 void rig_span_free(struct span s);
