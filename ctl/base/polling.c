@@ -2,7 +2,7 @@
 #include "ctl/base/polling.h"
 
 #include <errno.h>
-#include <poll.h>
+#include <time.h>
 
 #include "common/base/clock.h"
 #include "common/base/minmax.h"
@@ -18,7 +18,7 @@ int polling_run(look_fn *look, void *arg, uint64_t deadline_us, struct err *err)
     int rc;
 
     for (uint64_t ms = PAUSE_MIN_MS;; ms = min_u64(ms + ms / 20, PAUSE_MAX_MS)) {
-        uint64_t now_us;
+        uint64_t now_us, pause_us;
 
         rc = look(arg, &why);
         now_us = clock_awake_us();
@@ -26,7 +26,10 @@ int polling_run(look_fn *look, void *arg, uint64_t deadline_us, struct err *err)
             break;
         if (is_shown)
             output_redraw(why.msg);
-        (void)poll(NULL, 0, (int)min_u64(ms, (deadline_us - now_us) / 1000 + 1));
+        pause_us = min_u64(ms * 1000, deadline_us - now_us);
+        (void)nanosleep(
+            &(struct timespec){(time_t)(pause_us / 1000000), (long)(pause_us % 1000000 * 1000)},
+            NULL);
         why.msg[0] = '\0';
     }
     if (is_shown)

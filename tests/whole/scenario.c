@@ -10,6 +10,7 @@
 #include "tests/whole/checks/old_readers.h"
 #include "tests/whole/checks/progress.h"
 #include "tests/whole/faults/faults.h"
+#include "tests/whole/invariants/findings.h"
 #include "tests/whole/machines/cold_keys.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/machines/nodes.h"
@@ -86,6 +87,8 @@ static void calm_down(void)
     world_enter(PHASE_CALM);
     while (world.n_faults > 0) /* each has its own limit */
         vt_sleep(POLL_US);
+    if (chance(250))
+        check_wait_for_repair();
     AWAIT(PROGRESS, program_find_running() == NULL, "[%d] %s does not end",
           program_find_running()->task.pid, program_find_running()->call);
     vt_sleep(EPISODE_AFTERMATH_US + VT_S);

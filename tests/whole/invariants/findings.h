@@ -1,4 +1,4 @@
-/* findings.h - what the mirror of the disks can tell the checks of errors. Nothing waits. */
+/* findings.h - what the mirror of the disks can tell the other checks. */
 #ifndef KVFS_TESTS_WHOLE_INVARIANTS_FINDINGS_H
 #define KVFS_TESTS_WHOLE_INVARIANTS_FINDINGS_H
 
@@ -6,5 +6,7 @@
 
 /* True if another mount has revoked the tenancy of this one. */
 bool has_lost_tenancy(const struct vt_process *mount);
+/* Runs `kvctl wait repaired`, and checks its promise if it succeeds. Only this one waits. */
+void check_wait_for_repair(void);
 
 #endif

@@ -10,11 +10,12 @@
  *   clients.c     what a client proposes, and reports to its caller
  *   listings.c    what a listing shows
  *   phases.c      what a node holds when it reports its part of a ring change as done
+ *   waits.c       what a node holds when kvctl has waited for its repair
  *   expiries.c    that no key expires before its time
  *   successions.c how a key's record may follow from the one before
  *
  * The checks use the product's codecs and its hash ring, but order ballots and count quorums by
- * themselves. None of them waits or draws from the seed, and nothing here is ever freed.
+ * themselves. Only waits.c waits or draws from the seed, and nothing here is ever freed.
  */
 #ifndef KVFS_TESTS_WHOLE_INVARIANTS_MIRROR_H
 #define KVFS_TESTS_WHOLE_INVARIANTS_MIRROR_H
@@ -80,6 +81,7 @@ struct stored_key {
     unsigned damaged;              /* the nodes on which its record has ever been */
     struct version *chosen;        /* the newest that is known to be; or NULL */
     struct version *purged;        /* the newest tombstone that a replica has dropped; or NULL */
+    const struct version *awaited; /* `chosen`, when kvctl began to wait */
     uint64_t changed_us;           /* on any disk, or in `chosen` */
     const struct version *renewal; /* of a tenancy: its holder's last write; NULL: no holder */
     struct key_copy copies[NODES_MAX];
@@ -165,6 +167,8 @@ void check_dispensable(const struct version *tombstone);
 
 /* --- phases.c and expiries.c --- */
 
+/* The nodes that hold v, or what has replaced it. */
+unsigned holders_of(const struct stored_key *k, const struct version *v);
 void check_phase_done(unsigned node, uint32_t epoch);
 void check_expiry(const struct version *v); /* it has just been proposed */
 

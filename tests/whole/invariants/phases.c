@@ -16,7 +16,7 @@ static const struct version *chosen_before_epoch(const struct stored_key *k, uin
     return v;
 }
 
-static unsigned holders_of(const struct stored_key *k, const struct version *v)
+unsigned holders_of(const struct stored_key *k, const struct version *v)
 {
     bool is_dropped = v != NULL && !is_live(v) && !is_older(k->purged, v);
     unsigned nodes = 0;
