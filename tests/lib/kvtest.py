@@ -39,6 +39,7 @@ DEBIAN_PYTHON = "/usr/bin/python3"
 FUSE_DEVICE = os.makedev(10, 229)
 START_LIMIT_S = 30
 STOP_LIMIT_S = 20
+EVENT_LIMIT_S = 60
 LOCK_LIMIT_S = 200
 # A mount's timeout, for a test that waits for it to pass. Healthy calls must still fit into it, and a sanitizer makes
 # them several times slower.
@@ -408,6 +409,13 @@ class Cluster:
     def log(self, i):
         return self.log_path(i).read_text(errors="replace")
 
+    def last_log(self, i):
+        """What node i has logged since its last start."""
+        return self.log(i).rsplit("--- start\n", 1)[-1]
+
+    def wait_logged(self, i, text, limit_s=EVENT_LIMIT_S):
+        wait_until(lambda: text in self.last_log(i), limit_s, f"node-{i} logs {text!r}")
+
     def data_dir(self, i):
         return self.dir / f"node-{i}"
 
@@ -450,7 +458,7 @@ class Cluster:
 
     def discovery_s(self, i):
         """Returns for how long the node said that it would have clients retry. No event marks the end."""
-        _, said, rest = self.log(i).rsplit("--- start\n", 1)[-1].partition("awaiting-discovery ms=")
+        _, said, rest = self.last_log(i).partition("awaiting-discovery ms=")
         return int(rest.split()[0]) / 1000 if said else 0
 
     def wait(self, *what, nodes=(), limit_s=4 * START_LIMIT_S):
@@ -472,7 +480,7 @@ class Cluster:
     def check_running(self, *nodes):
         for i in nodes:
             code = self.procs[i].poll()
-            assert code is None, f"node-{i} ended with {code}: " + self.log(i).rsplit("--- start\n", 1)[-1][-600:]
+            assert code is None, f"node-{i} ended with {code}: " + self.last_log(i)[-600:]
 
     def wait_ready(self, i):
         """For a process that kvctl does not take for a started member, such as a node with another ring."""
@@ -533,6 +541,9 @@ class Cluster:
 
     def metric(self, i, name):
         return metric(self.http("GET", "/metrics", node=i).body.decode(), name)
+
+    def wait_metric(self, i, name, want, limit_s=EVENT_LIMIT_S):
+        wait_until(lambda: self.metric(i, name) == want, limit_s, f"{name} is {want} at node-{i}")
 
     def replica(self, i, key):
         """Returns (status, ETag, bytes) of this node's own copy. key: escaped as in a path."""
