@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from failures.outages import outage
 from kvtest import Claims, Cluster, Threads, eq, wait_until
 
 APPEND = os.O_WRONLY | os.O_APPEND | os.O_CREAT
@@ -195,16 +196,11 @@ with Claims() as t, Cluster(config={"max_value_size": 8 << 20}) as c:
         (b / "tailed").write_bytes(b"0\n")
         writer, reader = os.open(m.path / "tailed", APPEND), os.open(m.path / "tailed", os.O_RDONLY | os.O_DIRECT)
         os.write(writer, b"1\n")
-        for i in c.nodes():
-            c.sigstop(i)
-        try:
+        with outage(c, c.nodes()):
             reading = Threads(1, lambda _: os.read(reader, 4096))
             wait_until(lambda: any(call["call"] == "read" and call["for_ms"] > 100 for call in m.status()["calls"]), 20,
                        "the read waits for the first append")
             os.write(writer, b"2\n")
-        finally:
-            for i in c.nodes():
-                c.sigcont(i)
         eq(reading.join(), [c.http("GET", "/kv/tailed").body])
         os.close(reader)
         os.close(writer)

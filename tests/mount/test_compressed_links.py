@@ -5,6 +5,7 @@ import pytest
 
 from clusters.networked import CLIENT, NetworkedCluster
 from features.compression import MIB, pack_bytes, packs, saved, text, wait_compressed
+from features.keys import replicated
 from kvtest import need_fuse
 
 pytestmark = pytest.mark.root
@@ -34,7 +35,7 @@ def new_mount(c):
 
 def write(c, top, data):
     (top / "file").write_bytes(data)
-    c.wait_same(["file"], 30, "all nodes have it")
+    replicated(c, "file")
 
 
 def read(top, data):

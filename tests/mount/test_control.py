@@ -9,6 +9,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
+from failures.outages import outage
 from kvtest import Claims, Cluster, Threads, eq, soon, wait_until
 
 LIMIT_S = 20
@@ -132,9 +133,7 @@ with Claims() as t, Cluster(fsync="never") as c:
         want = c.http("GET", "/replicas/a/b").body
         fd = os.open(m.path / "unstored", os.O_CREAT | os.O_WRONLY)
         os.write(fd, b"1")
-        for i in c.nodes():
-            c.sigstop(i)
-        try:
+        with outage(c, c.nodes()):
             p = subprocess.Popen(["stat", str(m.path / "waits")], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
             wait_until(lambda: any(x["pid"] == platforms.pid_for_kvfs(p.pid) and x["call"] == "lookup" for x in json.loads(cat(k / "status"))["calls"]),
                        LIMIT_S, "status names the waiting call")
@@ -150,9 +149,6 @@ with Claims() as t, Cluster(fsync="never") as c:
                 os.fsync(fd)
             dirty, = json.loads(cat(k / "status"))["files"]["dirty"]
             eq((dirty["key"], dirty["last_error"]), ("unstored", "Host is down"))
-        finally:
-            for i in c.nodes():
-                c.sigcont(i)
         wait_until(lambda: all(n["alive"] for n in json.loads(cat(k / "status"))["nodes"]), LIMIT_S, "the nodes are back")
         os.close(fd)
         c.kill9()

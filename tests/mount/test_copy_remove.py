@@ -13,6 +13,7 @@ import pytest
 from clusters.disks import SmallDiskCluster
 from clusters.tokens import TokenCluster
 from features.backups import files_of, tar_of
+from features.keys import replicated
 from features.offsite import keys_of, stored
 from features.quotas import set_quota, use
 from features.trees import asking, described, fill
@@ -89,7 +90,7 @@ def test_a_copy_shares_blocks(make_cluster):
     cluster = make_cluster(n=3)
     data = random.Random(1).randbytes(16 << 20)
     load(cluster, "src", {"large": data})
-    cluster.wait_same(["src/large"], 60, "all nodes have the file")
+    replicated(cluster, "src/large")
     before = received()
     kvctl(cluster, "copy", "src", "dst")
     assert before > len(data) > 16 * (received() - before)

@@ -10,6 +10,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from features.keys import replicated
 from kvtest import Claims, Cluster, Threads, eq, not_on, wait_until
 
 LIMIT_S = 60
@@ -121,10 +122,12 @@ with Claims() as t, Cluster() as c:
     with t.claim("a file whose contents are damaged on all nodes cannot be read, but listed, renamed, removed and replaced"):
         mount.wait_alive(*c.nodes())
         os.mkdir(mnt / "d")
-        for k, name in enumerate(("removed", "truncated", "renamed-over")):
-            (mnt / "d" / name).write_bytes(os.urandom(MIB + k))
-            c.wait_same([f"d/{name}"], LIMIT_S, "all have it")
-            c.damage_all(MIB + k)
+        sizes = {"d/removed": MIB, "d/truncated": MIB + 1, "d/renamed-over": MIB + 2}
+        for key, size in sizes.items():
+            (mnt / key).write_bytes(os.urandom(size))
+        replicated(c, *sizes)
+        for size in sizes.values():
+            c.damage_all(size)
         mount.stop()
         mount.start()
         os.rename(mnt / "d/removed", mnt / "d/moved")

@@ -11,6 +11,7 @@ import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import entered
+from failures.outages import outage
 from kvtest import Claims, Cluster, cost, eq, is_frozen, requests_sent, soon, wait_feed, wait_until, with_steady_feed
 
 SHOWS_LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself
@@ -403,14 +404,8 @@ with Claims() as t, Cluster() as c:
 
     with t.claim("without a majority, open fails even for a file whose attributes are cached"):
         eq(os.stat(b / "d/f005").st_size, 5)
-        c.sigstop(1)
-        try:
-            (b / "d/f005").read_bytes()
-            raise AssertionError("it was opened")
-        except OSError:
-            pass
-        finally:
-            c.sigcont(1)
+        with outage(c, [1]):
+            assert fails((b / "d/f005").read_bytes), "it was opened"
         for m in (ma, mb):
             m.wait_alive(1, 2)
         eq((b / "d/f005").read_bytes(), b"hello")

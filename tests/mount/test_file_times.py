@@ -8,8 +8,8 @@ import time
 import pytest
 
 from clusters.clocks import WallClocks
-from clusters.elastic import owners
 from clusters.s3 import OpenS3
+from features.keys import replicated
 from kvtest import Mount, need_fuse, wait_until
 
 HOUR = 3600
@@ -248,8 +248,7 @@ def test_http_advances_the_times_of_a_directory_but_keeps_its_etag(cluster, boxe
 
 
 def test_an_overwrite_leaves_the_times_of_its_directory_alone(cluster, boxes):
-    wait_until(lambda: all(cluster.replica(node, "box/old")[0] == 200 for node in owners(cluster, "box/old")), 30,
-               "all replicas know that the file exists")
+    assert replicated(cluster, "box/old") == [b"old"]
     assert cluster.http("PUT", "/kv/box/old", b"new").status < 300
     await_feed(cluster, boxes)
     assert times(boxes / "box")[0] == SET_NS

@@ -7,9 +7,10 @@ import tarfile
 import pytest
 
 from clusters.disks import SmallDiskCluster
+from features.keys import replicated
 from host.users import failure
 from kvctl import kvctl
-from kvtest import wait_until
+from kvtest import soon, wait_until
 
 pytestmark = pytest.mark.root
 
@@ -37,10 +38,6 @@ def append(cluster, data):
     return cluster.http("POST", f"/kv/{LOG}?append", data)
 
 
-def await_copies(cluster, nodes, data):
-    wait_until(lambda: all(cluster.replica(i, LOG)[2] == data for i in nodes), 30, "the replicas have the log")
-
-
 def append_on_node_1_alone(cluster, writer, data):
     """Node 2 fills after the mount has accepted the data. Then the mount dies, and node 1 fills too."""
     before = cluster.replica(1, LOG)[2]
@@ -48,7 +45,7 @@ def append_on_node_1_alone(cluster, writer, data):
     os.write(fd, data)
     fill(cluster, 2)
     assert failure(os.fsync, fd) == "ENOSPC"
-    await_copies(cluster, (1,), before + data)
+    soon(lambda: cluster.replica(1, LOG)[2], before + data)
     writer.kill9()
     failure(os.close, fd)
     fill(cluster, 1)
@@ -63,7 +60,7 @@ def in_backup(cluster):
 def test_a_log_whose_replicas_all_differ_can_be_read(cluster, make_mount, size):
     first, second, third = os.urandom(size), b"stored\n", b"refused\n"
     assert append(cluster, first).status == 201
-    await_copies(cluster, (1, 2, 3), first)
+    assert replicated(cluster, LOG) == [first]
     fill(cluster, 3)
     assert append(cluster, second).status == 200
     append_on_node_1_alone(cluster, make_mount("writeback=600"), third)
@@ -103,7 +100,7 @@ def test_a_listing_invents_no_attributes_for_a_file_that_cannot_be_settled(clust
 @pytest.mark.parametrize("size", [KIB, 5 * MIB])
 def test_a_refused_append_reaches_no_replica(cluster, size):
     assert append(cluster, b"first\n").status == 201
-    await_copies(cluster, (1, 2, 3), b"first\n")
+    assert replicated(cluster, LOG) == [b"first\n"]
     fill(cluster, 2, 3)
     wait_until(lambda: b"nothing was stored" in cluster.http("PUT", "/kv/probe", b"x").body, 30, "the node knows")
     response = append(cluster, bytes(size))

@@ -10,6 +10,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.kvredis import RedisCluster
+from features.keys import replicated
 from kvtest import KVFS, Claims, Gateway, connect, eq, wait_until
 from ports import free_ports
 
@@ -185,7 +186,7 @@ def under_load(t, c, gateways, mounts):
         for i, m in enumerate(mounts):
             eq((m.path / f"m{i}/log").stat().st_size, loads[len(gateways) + i].n)
     with t.claim("nothing is lost: all replicas end up with what was acknowledged last, and gateways return it"):
-        c.wait_same(list(last), 60, "all three hold the same")
+        replicated(c, *last)
         for i, (key, value) in enumerate(last.items()):
             for a in (gateways[i % 3].http("GET", f"/kv/{key}"), c.http("GET", f"/replica/{key}", node=OF_REDIS)):
                 eq((a.status, a.body if value else None), (200 if value else 404, value), key)

@@ -9,6 +9,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from failures.outages import outage
 from kvtest import Claims, Cluster, Mount, eq, is_mounted, need_root, not_on, wait_until
 
 LIMIT_S = 20
@@ -93,23 +94,6 @@ class Doer:
                 f.close()
 
 
-def stopped(pid):
-    return all(f.read_text(encoding="ascii").rsplit(")", 1)[1].split()[0] == "T" for f in pathlib.Path(f"/proc/{pid}/task").glob("*/stat"))
-
-
-@contextlib.contextmanager
-def frozen(cluster):
-    for i in cluster.nodes():
-        cluster.sigstop(i)
-    wait_until(lambda: all(stopped(cluster.pid(i)) for i in cluster.nodes()), LIMIT_S, "all threads of all nodes have stopped")
-    try:
-        yield
-    finally:
-        for i in cluster.nodes():
-            cluster.sigcont(i)
-        cluster.wait("started")
-
-
 def prepare(d, what):
     """Makes the folder of one call. No two share one, since the kernel locks a folder while a name in it is created or removed."""
     d.mkdir(parents=True)
@@ -126,22 +110,15 @@ def prepare(d, what):
             make()
 
 
-def answers(path):
-    with contextlib.suppress(OSError):
-        os.listdir(path)
-        return True
-    return False
-
-
 def interrupt_each(m, folder, prelude, sig, calls):
     """Sends the signal to a process in each of the calls. Returns the exit code of each; None if it hangs."""
-    wait_until(lambda: answers(m.path), LIMIT_S, "the mount answers")
+    m.wait_alive(*c.nodes())
     for name, what in calls.items():
         prepare(folder / name, what)
     doers = {name: Doer(folder / name, what, prelude) for name, what in calls.items()}
     ended = {}
     try:
-        with frozen(c):
+        with outage(c, c.nodes()):
             for d in doers.values():
                 d.go()
             for name, d in doers.items():
@@ -179,7 +156,7 @@ with Claims() as t, Cluster(fsync="never") as c:
                 eq(code, want)
 
     with t.claim("the signals of interval timers make no call fail, and do not keep any from finishing"):
-        wait_until(lambda: answers(m.path), LIMIT_S, "the mount answers")
+        m.wait_alive(*c.nodes())
         program = """
 import os, signal
 os.chdir(MOUNT)
@@ -216,7 +193,7 @@ signal.setitimer(signal.ITIMER_PROF, 0)
         m = c.mount("crowd", options=[f"timeout={STUCK_S}"])
         (m.path / "small").write_bytes(bytes(10))
         fd = os.open(m.path / "small", os.O_RDONLY)
-        with frozen(c):
+        with outage(c, c.nodes()):
             procs = [subprocess.Popen(["stat", str(m.path / f"stuck{i}")], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for i in range(100)]
             try:
                 def n_calls():
@@ -240,7 +217,7 @@ signal.setitimer(signal.ITIMER_PROF, 0)
     with t.claim("umount returns, and kvfs exits, while no node answers, even if a call is waiting"):
         for command in (["umount", "-l"], ["fusermount3", "-u", "-z"]):
             m = c.mount("gone", options=["timeout=3"])
-            with frozen(c):
+            with outage(c, c.nodes()):
                 p = subprocess.Popen(["stat", str(m.path / "stuck")], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
                 wait_until(lambda: "request_wait_answer" in pathlib.Path(f"/proc/{p.pid}/stack").read_text(encoding="ascii"), LIMIT_S, "stat waits")
                 eq(subprocess.run(["fusermount3", "-u", str(m.path)], stderr=subprocess.DEVNULL, timeout=LIMIT_S, check=False).returncode != 0, True)
@@ -249,7 +226,7 @@ signal.setitimer(signal.ITIMER_PROF, 0)
                 eq(m.proc.wait(LIMIT_S), 0)
             m.close()
         m = c.mount("gone")
-        with frozen(c):
+        with outage(c, c.nodes()):
             eq(subprocess.run(["fusermount3", "-u", str(m.path)], timeout=LIMIT_S, check=False).returncode, 0)
             eq(m.proc.wait(LIMIT_S), 0)
         m.close()
@@ -258,7 +235,7 @@ signal.setitimer(signal.ITIMER_PROF, 0)
         m = c.mount("ended", options=[f"timeout={STUCK_S}", f"writeback={STUCK_S}"])
         fd = os.open(m.path / "unstored", os.O_CREAT | os.O_WRONLY)
         os.write(fd, b"x")
-        with frozen(c):
+        with outage(c, c.nodes()):
             p = subprocess.Popen(["stat", str(m.path / "stuck")], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
             wait_until(lambda: "request_wait_answer" in pathlib.Path(f"/proc/{p.pid}/stack").read_text(encoding="ascii"), LIMIT_S, "stat waits")
             eq(m.stop(3 * LIMIT_S), 32)

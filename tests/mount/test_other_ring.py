@@ -145,7 +145,7 @@ def first_start(t):
     with t.claim("a new node that was first started with a wrong cluster.json accepts the right one"), \
             Cluster(base_port=BASE + 4, start=False) as c:
         c.start(3, extra=["--config", str(other_config(c, {"virtual_nodes": 50}))], wait=False)
-        wait_until(lambda: " listening " in c.log(3), 30, "it listens")
+        c.wait_logged(3, " listening ")
         c.stop(3)
         c.start()
         assert c.http("PUT", "/kv/f", b"x", node=3).status in (200, 201)

@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from failures.outages import outage
 from kvtest import soon
 
 OLD = b"old " * 5000
@@ -65,15 +66,10 @@ def test_one_page_beyond_the_new_end_does_not_overtake_the_last_page(cluster, ma
     def n_reads():
         return [call["call"] for call in mount.status()["calls"]].count("read")
 
-    try:
-        for node in cluster.procs:
-            cluster.sigstop(node)
+    with outage(cluster, cluster.nodes()):
         for offset in last_page, last_page + 2 * mmap.PAGESIZE:
             os.posix_fadvise(reader, offset, mmap.PAGESIZE, os.POSIX_FADV_WILLNEED)
             soon(n_reads, 1)
-    finally:
-        for node in cluster.procs:
-            cluster.sigcont(node)
     found = os.pread(reader, 10, last_page)
     os.close(reader)
     assert found == b"end"

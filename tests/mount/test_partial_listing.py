@@ -37,7 +37,8 @@ def test_live_names_come_before_the_error(cluster, make_mount, n_files, options)
     store(cluster, *files, *(f"{name}/f" for name in dirs), *gone)
     for key in gone:
         assert cluster.http("DELETE", f"/kv/{key}").status // 100 == 2
-    soon(lambda: sum(status(cluster, i)["live_keys"] for i in cluster.nodes()), 3 * len(files + dirs))
+    cluster.wait("repaired")
+    assert sum(status(cluster, i)["live_keys"] for i in cluster.nodes()) == 3 * len(files + dirs)
     one, strict = make_mount("read=one", "timeout=2", *options), make_mount("timeout=1", *options)
     late = next(key for key in (f"late{i}" for i in range(100)) if not {4, 5} & owners(cluster, key))
 

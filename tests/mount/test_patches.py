@@ -8,6 +8,7 @@ import sqlite3
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from features.keys import replicated
 from kvtest import Claims, Cluster, eq, wait_until
 
 LIMIT_S = 60
@@ -26,6 +27,7 @@ def counters(node):
 
 
 def wait_replicated(key):
+    """The comparisons of `kvctl wait` would add to the bytes that are counted."""
     def versions():
         return {c.http("HEAD", f"/replica/{key}", node=i).headers["ETag"] for i in c.procs}
 
@@ -97,8 +99,7 @@ with Claims() as t, Cluster() as c:
         WITH RECURSIVE ids(id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM ids LIMIT 3000)
         INSERT INTO t SELECT id, 0, randomblob(3000) FROM ids""")
     commit()
-    for name in "large", "first", "db":
-        wait_replicated(name)
+    replicated(c, "large", "first", "db")
     c.stop()  # so that no flush of what was just written is counted
     c.start()
 
@@ -116,9 +117,9 @@ with Claims() as t, Cluster() as c:
         (m / "second").rename(m / "third")
 
     with t.claim("all replicas have the changed files"):
-        copies = c.wait_same(["large", "third", "db"], LIMIT_S, "the replicas agree")
-        eq(copies["large"][2], want)
-        eq(len(copies["third"][2]), SIZE)
+        large, third, _ = replicated(c, "large", "third", "db")
+        eq(large, want)
+        eq(len(third), SIZE)
         with contextlib.closing(sqlite3.connect(n / "db")) as db:
             eq(db.execute("PRAGMA integrity_check").fetchall(), [("ok",)])
             eq(db.execute("SELECT id, n FROM t WHERE n > 0").fetchall(), [(2000, 3)])

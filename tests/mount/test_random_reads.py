@@ -7,6 +7,7 @@ import pytest
 import platforms
 from clusters.secured import SecuredCluster
 from failures.outages import await_calls, outage, proceed, program
+from features.keys import replicated
 from kvtest import Cluster, Threads
 
 MIB, PAGE = 1 << 20, 4096
@@ -18,7 +19,7 @@ N_READERS = 12  # more than the mount has loops to lend
 def cluster(make_cluster, request):
     made = make_cluster(request.param)
     assert made.http("PUT", "/kv/vm/image", IMAGE).status == 201
-    made.wait_same(["vm/image"], 60, "all replicas have the image")
+    replicated(made, "vm/image")
     return made
 
 

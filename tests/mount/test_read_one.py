@@ -7,6 +7,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import throttled
+from features.keys import replicated
 from kvtest import Claims, Cluster, KVFS, cost, eq, wait_until
 from ports import free_ports
 
@@ -149,7 +150,7 @@ def without_quorum(t, c, plain, one):
     os.symlink("file", plain.path / "kept/link")
     large = (plain.path / "kept/large").read_bytes()
     wait_until((one.path / "kept/link").exists, 30, "it is there")
-    c.wait_same(["kept/file", "kept/large", "kept/link"], 30, "the survivor has them")
+    replicated(c, "kept/file", "kept/large", "kept/link")
     c.kill9(*[i for i in c.nodes() if i != survivor])
     with t.claim("without a quorum, a mount with read=one still reads what the last node has, and other mounts fail"):
         eq((one.path / "kept/file").read_bytes(), b"kept" * 1000)

@@ -7,6 +7,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import PausableMount
+from features.keys import replicated
 from kvtest import Claims, Cluster, eq, wait_feed, wait_until
 
 MIB = 1 << 20
@@ -31,8 +32,7 @@ with Claims() as t, Cluster(fsync="never") as c:
     mount = PausableMount(c, "m")
     m = mount.path
     (m / "large").write_bytes(WANT)
-    wait_until(lambda: all(c.http("HEAD", "/replica/large", node=i).headers["Content-Length"] == str(len(WANT))
-                           for i in c.nodes()), 60, "all replicas have the file")
+    eq(replicated(c, "large"), [WANT])
 
     with t.claim("a long read fetches each byte once, a third from each replica"):
         eq(read_shares([1, 2, 3]), [8, 8, 8])

@@ -15,6 +15,7 @@ import pytest
 
 import kvtest
 from clusters import elastic, s3
+from features.keys import replicated
 from kvctl import KVCTL, kvctl
 from kvtest import KVNODE, Threads, meanwhile, wait_until
 from clusters.machines import Wire, enter_net
@@ -228,8 +229,7 @@ def test_values_come_from_the_near_replicas(make_cluster):
     keys = list(itertools.islice(filter(is_far_first, (f"{i}-file" for i in itertools.count())), 30))
     for key in keys:
         put(cluster, key, data)
-    wait_until(lambda: all(cluster.http("HEAD", f"/replica/{key}", node=3).status == 200 for key in keys), LIMIT_S,
-               "node-3 has all keys")
+    replicated(cluster, *keys)
     before = cluster.machines.bytes_carried("node-3")
     for key in keys:
         kvtest.eq((mount.path / key).read_bytes(), data)
@@ -238,9 +238,6 @@ def test_values_come_from_the_near_replicas(make_cluster):
 
 @pytest.mark.parametrize("disk", ["kept", pytest.param("wiped", marks=soak)])
 def test_a_node_behind_a_slow_link_catches_up(cluster, disk):
-    def has_everything():
-        return all(cluster.http("HEAD", f"/replica/{key}", node=3).status == 200 for key in values)
-
     values = {f"file-{i}": os.urandom(4 * MIB) for i in range(8)}
     cluster.stop(3)
     if disk == "wiped":
@@ -250,7 +247,7 @@ def test_a_node_behind_a_slow_link_catches_up(cluster, disk):
     cluster.machines.limit("node-3", 20)
     before = cluster.machines.bytes_carried("node-3")
     cluster.start(3, wait=False)
-    wait_until(lambda: error_of(has_everything) == 0 and has_everything(), LIMIT_S, "node-3 has all keys", 0.5)
+    cluster.wait("repaired", limit_s=LIMIT_S)
     assert cluster.machines.bytes_carried("node-3") - before < 2 * sum(map(len, values.values()))
     cluster.machines.unlimit("node-3")
     assert [key for key, data in values.items() if cluster.replica(3, key)[2] != data] == []

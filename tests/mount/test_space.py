@@ -11,6 +11,7 @@ import subprocess
 import pytest
 
 from clusters.disks import SmallDiskCluster
+from failures.outages import outage
 from kvtest import soon, wait_until
 from features.quotas import set_quota, use
 from host.users import failure
@@ -140,15 +141,10 @@ def test_the_estimate_outlasts_an_outage(cluster, team):
     limit(cluster, team, "--bytes=4K")
     with open(team / "log", "ab", buffering=0) as log:
         log.write(b"x")
-        for node in cluster.nodes():
-            cluster.sigstop(node)
-        try:
+        with outage(cluster, cluster.nodes()):
             with refused():
                 log.write(PIECE)
             log.write(b"y")
-        finally:
-            for node in cluster.nodes():
-                cluster.sigcont(node)
     assert stored(cluster, team, "log") == b"xy"
 
 

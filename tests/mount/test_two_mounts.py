@@ -9,8 +9,8 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import platforms
-from kvtest import Claims, Cluster, connect, eq, need_root, soon, together, wait_until
+from features.keys import replicated
+from kvtest import Claims, Cluster, connect, eq, need_root, soon, together
 
 
 def size_and_time(path):
@@ -166,7 +166,7 @@ def directory_times():
         took = time.monotonic() - start
         settled((a, b))
         soon(lambda: times(b / "many"), times(a / "many"))
-        c.wait_same(["many/"], 30, "the watched node has the last times")
+        replicated(c, "many/")  # so the watched node has the last times
         c.http("PUT", "/kv/many/last", b"")
         stored, key = 0, ""
         while key != "many/last":

@@ -12,6 +12,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from failures.crashes import Git, Rsync, Tar
+from failures.outages import outage
 from kvtest import (KVFS, ROOT, Claims, Cluster, Mount, eq, is_frozen, is_mounted, need_root, soon, wait_feed,
                     wait_until)
 from ports import free_ports
@@ -109,12 +110,9 @@ def endings():
         eq((code, stored("signalled"), stored("open")), (0, b"v", b"open"))
 
     with t.claim("a shutdown outlasts a failed try to store"), with_change("patient", "timeout=3") as m:
-        for node in 1, 2:
-            c.sigstop(node)
-        m.proc.terminate()
-        soon(lambda: "write-behind-stalled" in m.log(), True)
-        for node in 1, 2:
-            c.sigcont(node)
+        with outage(c, [1, 2]):
+            m.proc.terminate()
+            soon(lambda: "write-behind-stalled" in m.log(), True)
         eq((m.proc.wait(LIMIT_S), stored("patient")), (0, b"v"))
 
     with t.claim("after an unmount without the helper, the next mount waits for the changes"), \

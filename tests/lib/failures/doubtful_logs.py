@@ -2,6 +2,7 @@
 import contextlib
 import http.client
 
+from features.keys import replicated
 from kvtest import wait_until
 
 KEYS = [f"key-{i}" for i in range(20)]
@@ -16,7 +17,7 @@ def health(cluster, node):
 def fill(cluster):
     for key in KEYS:
         assert cluster.http("PUT", f"/kv/{key}", b"old").status == 201
-    cluster.wait_same(KEYS, 30, "all nodes have the keys")
+    replicated(cluster, *KEYS)
 
 
 def damage_last_write(cluster, *nodes):

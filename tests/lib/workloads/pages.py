@@ -4,6 +4,7 @@ import os
 import random
 
 from clusters.networked import CLIENT
+from features.keys import replicated
 
 PAGE, BLOCK = 4096, 32768
 FILE_LEN = 24 << 20
@@ -19,7 +20,7 @@ class Image:
         self.contents = bytearray(self.random.randbytes(FILE_LEN))
         self.blocks = self.random.sample(range(1, FILE_LEN // BLOCK), FILE_LEN // BLOCK - 1)
         assert cluster.http("PUT", f"/kv/{key}", bytes(self.contents)).status in (200, 201, 204)
-        cluster.wait_same([key], 60, "all replicas have the file")
+        replicated(cluster, key)
         cluster.machines.limit(CLIENT, MBIT, burst_kib=8)
 
     def next_page(self):
@@ -59,5 +60,4 @@ class Image:
 
     def check_replicas(self):
         """It compares booleans, since pytest would take minutes to explain a difference."""
-        _, _, stored = self.cluster.wait_same([self.key], 60, "the replicas are equal")[self.key]
-        assert (stored == self.contents) is True
+        assert (replicated(self.cluster, self.key) == [self.contents]) is True

@@ -1,0 +1,29 @@
+"""keys.py - reads and changes keys over HTTP, beside the mounts. Keys are escaped as in a path."""
+from clusters.elastic import owners
+from kvtest import eq
+
+
+def get(cluster, key):
+    return cluster.http("GET", f"/kv/{key}").body
+
+
+def put(cluster, *keys, value=b"old"):
+    for key in keys:
+        assert cluster.http("PUT", f"/kv/{key}", value).status in (200, 201)
+
+
+def delete(cluster, *keys):
+    for key in keys:
+        eq(cluster.http("DELETE", f"/kv/{key}").status, 204)
+
+
+def replicated(cluster, *keys):
+    """Waits for the repair, and checks that all replicas of each key have the same copy, or none. Returns its bytes."""
+    cluster.wait("repaired")
+    values = []
+    for key in keys:
+        first, *others = (cluster.replica(i, key) for i in owners(cluster, key))
+        assert first[0] in (200, 404), key
+        eq(others, [first] * len(others), key)
+        values.append(first[2])
+    return values
