@@ -1,5 +1,4 @@
 """test_append.py - appends through several handles and mounts, and open files that another mount removes or replaces."""
-import errno
 import os
 import pathlib
 import subprocess
@@ -7,6 +6,8 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from failures.outages import outage
+from host.files import opened
+from host.users import failure
 from kvtest import Claims, Cluster, Threads, eq, wait_until
 
 APPEND = os.O_WRONLY | os.O_APPEND | os.O_CREAT
@@ -19,15 +20,6 @@ def contents(path):
         return path.read_bytes()
     except FileNotFoundError:
         return None
-
-
-def code_of(call, *args):
-    """The name of the error that the call fails with, or 0."""
-    try:
-        call(*args)
-    except OSError as e:
-        return errno.errorcode[e.errno]
-    return 0
 
 
 with Claims() as t, Cluster(config={"max_value_size": 8 << 20}) as c:
@@ -47,14 +39,11 @@ with Claims() as t, Cluster(config={"max_value_size": 8 << 20}) as c:
         big = [bytes([65 + k]) * 1_200_001 for k in range(4)]
 
         def append(mnt, data):
-            fd = os.open(mnt / "big", APPEND)
-            try:
+            with opened(mnt / "big", APPEND) as fd:
                 for _ in range(2):
                     eq(os.write(fd, data), len(data))
                     # fsync fails if it cannot find out in time whether the data was stored. The next one tells.
-                    wait_until(lambda: code_of(os.fsync, fd) == 0, 100, "it is stored")
-            finally:
-                os.close(fd)
+                    wait_until(lambda: not failure(os.fsync, fd), 100, "it is stored")
 
         Threads(4, lambda k: append((a, b)[k % 2], big[k] if k < 3 else b"\n")).join()
         rest = (a / "big").read_bytes()
@@ -136,13 +125,13 @@ with Claims() as t, Cluster(config={"max_value_size": 8 << 20}) as c:
     with t.claim("an append beyond max_value_size fails with EFBIG: in write, or in fsync and close if others filled the file"):
         (a / "full").write_bytes(b"x" * (8 << 20))
         fd = os.open(a / "full", APPEND)
-        eq(code_of(os.write, fd, b"y"), "EFBIG")
+        eq(failure(os.write, fd, b"y"), "EFBIG")
         os.close(fd)
         os.truncate(a / "full", (8 << 20) - 4)
         fd, other = os.open(a / "full", APPEND), os.open(b / "full", APPEND)
         os.write(fd, b"yyy")
         os.write(other, b"zzz")
-        eq((code_of(os.fsync, fd), code_of(os.fsync, other), code_of(os.close, other)), (0, "EFBIG", "EFBIG"))
+        eq((failure(os.fsync, fd), failure(os.fsync, other), failure(os.close, other)), (None, "EFBIG", "EFBIG"))
         os.close(fd)
         eq((b / "full").read_bytes()[-5:], b"xxyyy"[-5:])
         eq((b / "full").stat().st_size, (8 << 20) - 1)
@@ -160,8 +149,8 @@ with Claims() as t, Cluster(config={"max_value_size": 8 << 20}) as c:
                 (b / "f.new").write_bytes(b"other")
                 os.rename(b / "f.new", b / "f")
             code = 0 if how == "moved away" else "ESTALE"
-            eq((code_of(os.fsync, fd), os.pread(fd, 9, 0)), (code, b"Nld"), how)
-            eq(code_of(os.close, fd), code, how)
+            eq((failure(os.fsync, fd), os.pread(fd, 9, 0)), (code, b"Nld"), how)
+            eq(failure(os.close, fd), code, how)
             left = {name: (b / name).read_bytes() for name in ("f", "g") if (b / name).exists()}
             eq(left, {"deleted": {}, "moved away": {"g": b"Nld"}, "replaced": {"f": b"other"}}[how], how)
             for name in left:
@@ -172,7 +161,7 @@ with Claims() as t, Cluster(config={"max_value_size": 8 << 20}) as c:
         fd = os.open(a / "f", os.O_WRONLY | os.O_TRUNC)
         os.write(fd, b"new")
         os.unlink(b / "f")
-        eq((code_of(os.close, fd), (b / "f").exists()), ("ESTALE", False))
+        eq((failure(os.close, fd), (b / "f").exists()), ("ESTALE", False))
 
     with t.claim("a file deleted or replaced on this mount stays so, whatever is written through its open handles"):
         for replaced in (False, True):

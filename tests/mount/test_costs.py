@@ -12,6 +12,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import PausableCluster, TimelessMount, check_costs, check_waste, costs_of, entered
+from host.users import failure
 from kvtest import Claims, eq, metric, requests_sent, soon, wait_feed
 
 NAMES = [f"f{i:02}" for i in range(40)]
@@ -63,14 +64,6 @@ def store_object(path):
 def save(path):
     write(f"{path}.tmp")
     os.rename(f"{path}.tmp", path)
-
-
-def is_taken(create, path):
-    try:
-        create(path)
-    except FileExistsError:
-        return True
-    return False
 
 
 def read(path):
@@ -236,7 +229,7 @@ with Claims() as t, PausableCluster(n=1, rf=1, fsync="never") as c:
             for name, make in ((f"rmdir/dir{i}", os.mkdir), (f"rmdir/file{i}", write)):
                 assert not (nocto / name).exists()
                 make(a / name)
-                assert is_taken(create, nocto / name), name
+                eq(failure(create, nocto / name), "EEXIST", name)
             assert not (nocto / f"rmdir/both{i}").exists()
             write(a / f"rmdir/both{i}")
             with open(nocto / f"rmdir/both{i}", "a+b") as f:

@@ -1,6 +1,4 @@
 """test_data.py - file contents: holes, zeros, copies, direct and mapped access, and files too large for memory."""
-import contextlib
-import ctypes
 import errno
 import hashlib
 import mmap
@@ -11,36 +9,13 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from clusters.elastic import owners
+from host.files import COLLAPSE_RANGE, INSERT_RANGE, KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE, fails, fallocate, opened
+from host.users import failure
 from kvtest import Claims, Cluster, Skip, eq, meanwhile, wait_until
 
-KEEP_SIZE, PUNCH_HOLE, COLLAPSE_RANGE, ZERO_RANGE, INSERT_RANGE = 1, 2, 8, 16, 32
 MIB = 1 << 20
 MAX = 64 * MIB
 LARGE = 10 * MIB  # more than the mount keeps in memory
-libc = ctypes.CDLL(None, use_errno=True)
-
-
-def fails(code, call, *args, **kw):
-    try:
-        call(*args, **kw)
-    except OSError as e:
-        eq(errno.errorcode.get(e.errno, e.errno), errno.errorcode[code])
-    else:
-        raise AssertionError(f"{call} did not fail with {errno.errorcode[code]}")
-
-
-def fallocate(fd, mode, off, n):
-    if libc.fallocate(fd, mode, ctypes.c_long(off), ctypes.c_long(n)) != 0:
-        raise OSError(ctypes.get_errno(), "fallocate")
-
-
-@contextlib.contextmanager
-def opened(path, flags, mode=0o644):
-    fd = os.open(path, flags, mode)
-    try:
-        yield fd
-    finally:
-        os.close(fd)
 
 
 def pattern(n, seed=0):
@@ -66,15 +41,6 @@ def same(got, want):
 def read_bytes_of(m):
     """Roughly how many bytes the mount has received from nodes."""
     return int(pathlib.Path(f"/proc/{m.proc.pid}/io").read_text().split("rchar:")[1].split()[0])
-
-
-def attempt(call, *args):
-    """The error that the call fails with, or None."""
-    try:
-        call(*args)
-    except OSError as e:
-        return e
-    return None
 
 
 with Claims() as t, Cluster(fsync="never", config={"max_value_size": MAX}) as c:
@@ -320,5 +286,5 @@ with Claims() as t, Cluster(fsync="never", config={"max_value_size": MAX}) as c:
                     c.sigcont(i)
             eq(wait_until(lambda: stored("fs"), 20, "the nodes are back"), b"old")
             os.pwrite(fd, b"NEW", 0)
-            wait_until(lambda: not attempt(os.fsync, fd), 20, "it can be stored")
+            wait_until(lambda: not failure(os.fsync, fd), 20, "it can be stored")
             eq(stored("fs"), b"NEW contents")

@@ -1,5 +1,4 @@
 """test_dirs.py - directories: large ones, read while they change, and two mounts that create, move and remove at once."""
-import ctypes
 import errno
 import os
 import pathlib
@@ -9,62 +8,11 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from host.directories import Dir
+from host.users import failure
 from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, requests_sent, soon, together, wait_until, with_steady_feed
 
 N = int(os.environ.get("DIRS_ENTRIES", "1200" if os.environ.get("KVFS_TEST_SANITIZED") else "3000"))  # a page has 1,000
-libc = ctypes.CDLL(None, use_errno=True)
-libc.opendir.restype = ctypes.c_void_p
-libc.readdir.restype = ctypes.c_void_p
-libc.telldir.restype = ctypes.c_long
-for fn, args in (("readdir", []), ("telldir", []), ("seekdir", [ctypes.c_long]), ("rewinddir", []), ("closedir", [])):
-    getattr(libc, fn).argtypes = [ctypes.c_void_p, *args]
-
-
-class Dir:
-    """An open directory of the C library: opendir(3), readdir(3) and so on."""
-
-    def __init__(self, path):
-        self.d = libc.opendir(os.fsencode(path))
-        if not self.d:
-            raise OSError(ctypes.get_errno(), "opendir")
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        libc.closedir(self.d)
-
-    def read(self):
-        """The next name, or None at the end."""
-        ctypes.set_errno(0)
-        e = libc.readdir(self.d)
-        if not e:
-            if ctypes.get_errno():
-                raise OSError(ctypes.get_errno(), "readdir")
-            return None
-        self.ino = ctypes.c_uint64.from_address(e).value
-        return os.fsdecode(ctypes.string_at(e + 19))  # d_name follows d_ino, d_off, d_reclen and d_type
-
-    def rest(self):
-        return list(iter(self.read, None))
-
-    def tell(self):
-        return libc.telldir(self.d)
-
-    def seek(self, pos):
-        libc.seekdir(self.d, pos)
-
-    def rewind(self):
-        libc.rewinddir(self.d)
-
-
-def code_of(call, *args):
-    """The name of the error that the call fails with, or 0."""
-    try:
-        call(*args)
-    except OSError as e:
-        return errno.errorcode[e.errno]
-    return 0
 
 
 def fill(c, prefix, n, width=6):
@@ -194,10 +142,10 @@ with Claims() as t, Cluster(fsync="never") as c:
         os.mkdir(a / "fresh")
         eq(os.listdir(a / "fresh"), [])
         (b / "fresh/x").write_bytes(b"")
-        eq(code_of(os.rmdir, a / "fresh"), "ENOTEMPTY")
+        eq(failure(os.rmdir, a / "fresh"), "ENOTEMPTY")
         eq(os.listdir(a / "fresh"), ["x"])
         os.unlink(b / "fresh/x")
-        eq(code_of(os.rmdir, a / "fresh"), 0)
+        eq(failure(os.rmdir, a / "fresh"), None)
 
     with t.claim("keys such as a beside a/b, and directories without a marker, can be read, moved and removed"):
         for key in ("k/a", "k/a/b", "k/a/b/c", "k/a//x", "k/a/.", "k/deep/er/f"):

@@ -7,13 +7,8 @@ import threading
 import pytest
 
 from failures.outages import error_of, opened
+from host.files import contents
 from kvtest import soon
-
-
-def contents(f):
-    data = os.pread(f.fileno(), 100, 0)
-    assert os.fstat(f.fileno()).st_size == len(data)
-    return data
 
 
 def by_descriptor(stack, path):

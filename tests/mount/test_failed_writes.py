@@ -5,17 +5,10 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from host.files import fails
 from kvtest import Claims, Cluster, eq
 
 LIMIT = 1000
-
-
-def write_error(fd, data):
-    try:
-        os.pwrite(fd, data, 0)
-    except OSError as e:
-        return e.errno
-    return 0
 
 
 with Claims() as t, Cluster(n=1, rf=1, fsync="never", config={"max_value_size": LIMIT}) as c:
@@ -25,12 +18,12 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never", config={"max_value_size": 
         c.http("PUT", "/kv/file", b"99")
         with open(top / "file", "r+b", buffering=0) as f:
             eq(f.read(), b"99")
-            eq(write_error(f.fileno(), b"1" * (LIMIT + 1)), errno.EFBIG)
+            fails(errno.EFBIG, os.pwrite, f.fileno(), b"1" * (LIMIT + 1), 0)
         eq((top / "file").read_bytes(), b"99")
 
     with t.claim("so does the descriptor that has failed"):
         c.http("PUT", "/kv/other", b"99")
         with open(top / "other", "r+b", buffering=0) as f:
             eq(f.read(), b"99")
-            eq(write_error(f.fileno(), b"1" * (LIMIT + 1)), errno.EFBIG)
+            fails(errno.EFBIG, os.pwrite, f.fileno(), b"1" * (LIMIT + 1), 0)
             eq(os.pread(f.fileno(), 100, 0), b"99")

@@ -5,17 +5,10 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.disks import ShimCluster
+from failures.outages import error_of
 from kvtest import Claims, eq, soon
 
 NODES = 1, 2, 3
-
-
-def close_error(f):
-    try:
-        f.close()
-    except OSError as e:
-        return e.errno
-    return 0
 
 
 with Claims() as t, ShimCluster(n=len(NODES)) as c:
@@ -29,7 +22,7 @@ with Claims() as t, ShimCluster(n=len(NODES)) as c:
             c.fault(node, f"sync .log {errno.EIO}\n")
         for name, f in files.items():
             f.write(contents[name])
-        errors = [close_error(f) for f in files.values()]
+        errors = [error_of(f.close) for f in files.values()]
         c.kill9()
         for node in NODES:
             c.no_fault(node)

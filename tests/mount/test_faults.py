@@ -11,6 +11,7 @@ import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from features.keys import replicated
+from host.files import fails
 from kvtest import Claims, Cluster, Threads, eq, not_on, wait_until
 
 LIMIT_S = 60
@@ -103,12 +104,7 @@ with Claims() as t, Cluster() as c:
 
     with t.claim("without a majority, close fails with EHOSTDOWN after an open file was written to"):
         eq(os.write(opened, b"late"), 4)
-        try:
-            os.close(opened)
-        except OSError as e:
-            eq(e.errno, errno.EHOSTDOWN)
-        else:
-            raise AssertionError("it succeeded")
+        fails(errno.EHOSTDOWN, os.close, opened)
 
     with t.claim("when a node returns, everything works again, and of the failed calls only the close takes effect"):
         c.sigcont(2)

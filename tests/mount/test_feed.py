@@ -11,7 +11,8 @@ import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import entered
-from failures.outages import outage
+from failures.outages import error_of, outage
+from host.files import opened
 from kvtest import Claims, Cluster, cost, eq, is_frozen, requests_sent, soon, wait_feed, wait_until, with_steady_feed
 
 SHOWS_LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself
@@ -79,24 +80,12 @@ def calls(status_files, name):
     return sum(int(line.rsplit(" ", 1)[1]) for line in lines if line.startswith(f'kvfs_call_seconds_count{{call="{name}"}}'))
 
 
-def fails(call, *args):
-    """The errno that the call fails with, or 0."""
-    try:
-        call(*args)
-    except OSError as e:
-        return e.errno
-    return 0
-
-
 def read_at_once(path):
     """Reads what is there, without waiting for a writer or following a symlink. ENXIO: it is no regular file."""
-    fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW)
-    try:
+    with opened(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW) as fd:
         if not stat.S_ISREG(os.fstat(fd).st_mode):
             raise OSError(errno.ENXIO, "no regular file")
         return os.read(fd, 100)
-    finally:
-        os.close(fd)
 
 
 class Tail:
@@ -208,18 +197,15 @@ with Claims() as t, Cluster() as c:
                      lambda p: os.rename(b / "d/f001", p), os.stat):
             os.mkdir(a / "goes")
             os.stat(b / "goes")
-            fd = os.open(b / "goes", os.O_PATH)
-            try:
+            with opened(b / "goes", os.O_PATH) as fd:
                 os.rmdir(a / "goes")
                 wait_until(lambda fd=fd: os.fstat(fd).st_nlink == 0, 30, "the mount hears of the removal")
-            finally:
-                os.close(fd)
-            eq((fails(call, b / "goes/new"), os.path.exists(a / "goes")), (errno.ENOENT, False))
+            eq((error_of(call, b / "goes/new"), os.path.exists(a / "goes")), (errno.ENOENT, False))
         os.mkdir(a / "goes")
         os.stat(b / "goes")
         os.rmdir(a / "goes")
         os.symlink("d", a / "goes")
-        soon(lambda: fails((b / "goes/there").read_bytes), 0)
+        soon(lambda: error_of((b / "goes/there").read_bytes), 0)
         eq((b / "goes/there").read_bytes(), b"behind the symlink")
         os.unlink(a / "goes")
 
@@ -230,14 +216,11 @@ with Claims() as t, Cluster() as c:
             name = f"goes{i}"  # a new name each time: the kernel may go on taking the last one for a file
             os.mkdir(a / name)
             os.stat(b / name)
-            fd = os.open(b / name, os.O_PATH)
-            try:
+            with opened(b / name, os.O_PATH) as fd:
                 os.rmdir(a / name)
                 replace(a / name)
                 wait_until(lambda fd=fd: os.fstat(fd).st_nlink == 0, 30, "the mount hears of the replacement")
-            finally:
-                os.close(fd)
-            eq((fails(make, b / name / "new"), os.path.lexists(a / "d/new")), (want, want == 0))
+            eq((error_of(make, b / name / "new"), os.path.lexists(a / "d/new")), (want, want == 0))
             subprocess.run(["rm", "-rf", a / name, a / "d/new"], check=True)
 
     with t.claim("when another mount replaces a file by a directory, or a directory by a file, either can soon be used"):
@@ -254,7 +237,7 @@ with Claims() as t, Cluster() as c:
             wait_until(lambda: os.path.lexists(b / "turns"), SHOWS_LIMIT_S, "the name shows")
             (os.rmdir if os.path.isdir(a / "turns") else os.unlink)(a / "turns")
             make()
-            soon(lambda: fails(use), 0, SHOWS_LIMIT_S)
+            soon(lambda: error_of(use), 0, SHOWS_LIMIT_S)
             clean()
         os.unlink(a / "turns")
 
@@ -273,7 +256,7 @@ with Claims() as t, Cluster() as c:
             os.mkdir(a / "was")
             wait_until(lambda: os.path.isdir(b / "was"), SHOWS_LIMIT_S, "the directory shows")
             remove()
-            soon(lambda: fails(lambda: (b / "was").write_bytes(b"x")), 0, SHOWS_LIMIT_S)
+            soon(lambda: error_of(lambda: (b / "was").write_bytes(b"x")), 0, SHOWS_LIMIT_S)
             os.unlink(b / "was")
         for n in (1, 3, 5, 20):  # the mount may look while the next key is being deleted
             for i in range(n):
@@ -282,7 +265,7 @@ with Claims() as t, Cluster() as c:
             keeps(b, f"keys{n}")
             for i in range(n):
                 c.http("DELETE", f"/kv/keys{n}/{i}")
-            soon(lambda: fails(lambda: (b / f"keys{n}").write_bytes(b"x")), 0, SHOWS_LIMIT_S)
+            soon(lambda: error_of(lambda: (b / f"keys{n}").write_bytes(b"x")), 0, SHOWS_LIMIT_S)
 
     with t.claim("a file that was hidden by a directory can soon be used when another mount has removed that"):
         for i in range(3):
@@ -290,7 +273,7 @@ with Claims() as t, Cluster() as c:
             os.stat(b / "hides")
             eq(c.http("PUT", "/kv/hides", b"hidden").status // 100, 2)
             os.rmdir(a / "hides")
-            soon(lambda: fails(lambda: open(b / "hides", "ab").close()), 0, SHOWS_LIMIT_S)
+            soon(lambda: error_of(lambda: open(b / "hides", "ab").close()), 0, SHOWS_LIMIT_S)
             os.unlink(b / "hides")
 
     with t.claim("`tail -f` of a file that another mount appends to shows each line"):
@@ -344,7 +327,7 @@ with Claims() as t, Cluster() as c:
 
         def open_often():
             for _ in range(OPENS):
-                errors.append(fails(lambda: os.close(os.open(b / "grows", os.O_RDONLY))))
+                errors.append(error_of(lambda: os.close(os.open(b / "grows", os.O_RDONLY))))
 
         grower, openers = threading.Thread(target=grow), [threading.Thread(target=open_often) for _ in range(4)]
         for thread in (grower, *openers):
@@ -366,16 +349,13 @@ with Claims() as t, Cluster() as c:
                 eq(subprocess.run(["cat", p], stdout=subprocess.PIPE, timeout=20, check=True).stdout == text, True)
 
     with t.claim("the kernel does not cache the attributes that it gets back from a chmod of a directory"):
-        fd = os.open(a / "d", os.O_RDONLY)
-        try:
+        with opened(a / "d", os.O_RDONLY) as fd:
             os.fstat(fd)
             os.fchmod(fd, 0o755)
             with entered(a / ".kvfs") as status_files:  # a walk through the root may add one
                 counts = [calls(status_files, "getattr") for _ in range(2)]  # reading the counter adds some itself
                 os.fstat(fd)
                 eq(calls(status_files, "getattr") - counts[1] - (counts[1] - counts[0]), 1)
-        finally:
-            os.close(fd)
 
     with t.claim("with one node dead, mounts go on caching, and still see each other's changes"):
         resets = wait_feed(b, 3)
@@ -405,7 +385,7 @@ with Claims() as t, Cluster() as c:
     with t.claim("without a majority, open fails even for a file whose attributes are cached"):
         eq(os.stat(b / "d/f005").st_size, 5)
         with outage(c, [1]):
-            assert fails((b / "d/f005").read_bytes), "it was opened"
+            assert error_of((b / "d/f005").read_bytes), "it was opened"
         for m in (ma, mb):
             m.wait_alive(1, 2)
         eq((b / "d/f005").read_bytes(), b"hello")

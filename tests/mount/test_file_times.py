@@ -10,6 +10,7 @@ import pytest
 from clusters.clocks import WallClocks
 from clusters.s3 import OpenS3
 from features.keys import replicated
+from host.files import times
 from kvtest import Mount, need_fuse, wait_until
 
 HOUR = 3600
@@ -36,11 +37,6 @@ def skewed(cluster):
 
     need_fuse()
     return make
-
-
-def times(file):
-    st = os.stat(file)
-    return st.st_mtime_ns, st.st_ctime_ns
 
 
 def stored_times(path):

@@ -1,6 +1,5 @@
 """test_files.py - files and directories on one mount behave as on a local disk."""
 import contextlib
-import ctypes
 import errno
 import fcntl
 import mmap
@@ -13,25 +12,9 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from host.files import COLLAPSE_RANGE, fails, fallocate, opened
+from host.renames import EXCHANGE, NOREPLACE, renameat2
 from kvtest import Claims, Cluster, eq, meanwhile, need_root, together, wait_until
-
-RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
-libc = ctypes.CDLL(None, use_errno=True)
-
-
-def fails(code, call, *args, **kw):
-    """The call must fail with exactly this errno."""
-    try:
-        call(*args, **kw)
-    except OSError as e:
-        eq(errno.errorcode.get(e.errno, e.errno), errno.errorcode[code])
-    else:
-        raise AssertionError(f"{call} did not fail with {errno.errorcode[code]}")
-
-
-def renameat2(old, new, flags):
-    if libc.renameat2(-100, os.fsencode(old), -100, os.fsencode(new), flags) != 0:
-        raise OSError(ctypes.get_errno(), "renameat2")
 
 
 def misses(change, *looks):
@@ -49,15 +32,6 @@ def misses(change, *looks):
         for i in range(200):
             change(i)
     return bad
-
-
-@contextlib.contextmanager
-def opened(path, flags, mode=0o644):
-    fd = os.open(path, flags, mode)
-    try:
-        yield fd
-    finally:
-        os.close(fd)
 
 
 def stored(key):
@@ -121,8 +95,7 @@ with Claims() as t, Cluster(config={"max_value_size": 64 << 20}) as c:
         with opened(p, os.O_RDWR) as fd:
             os.posix_fallocate(fd, 0, 10)
             eq(os.fstat(fd).st_size, 10)
-            eq(libc.fallocate(fd, 8, ctypes.c_long(0), ctypes.c_long(2)), -1)  # COLLAPSE_RANGE
-            eq(ctypes.get_errno(), errno.EOPNOTSUPP)
+            fails(errno.EOPNOTSUPP, fallocate, fd, COLLAPSE_RANGE, 0, 2)
         eq(stored("falloc"), b"abc" + b"\0" * 7)
 
     # --- handles ------------------------------------------------------------------------------------------------
@@ -424,10 +397,10 @@ with Claims() as t, Cluster(config={"max_value_size": 64 << 20}) as c:
     with t.claim("RENAME_NOREPLACE never replaces a file, and RENAME_EXCHANGE swaps two"):
         put("n1", b"1")
         put("n2", b"2")
-        fails(errno.EEXIST, renameat2, mnt / "n1", mnt / "n2", RENAME_NOREPLACE)
-        renameat2(mnt / "n1", mnt / "n3", RENAME_NOREPLACE)
+        fails(errno.EEXIST, renameat2, mnt / "n1", mnt / "n2", NOREPLACE)
+        renameat2(mnt / "n1", mnt / "n3", NOREPLACE)
         eq(((mnt / "n3").read_bytes(), (mnt / "n2").read_bytes()), (b"1", b"2"))
-        renameat2(mnt / "n3", mnt / "n2", RENAME_EXCHANGE)
+        renameat2(mnt / "n3", mnt / "n2", EXCHANGE)
         eq(((mnt / "n3").read_bytes(), (mnt / "n2").read_bytes()), (b"2", b"1"))
 
     with t.claim("an open file follows its rename, and so do writes that are not stored yet"):

@@ -8,6 +8,7 @@ import sys
 import urllib.parse
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from host.files import fails
 from kvtest import Claims, Cluster, eq, soon
 
 SEED = int(os.environ.get("KVTEST_SEED", 1))
@@ -143,12 +144,7 @@ with Claims() as t, Cluster(config={"max_value_size": 64 << 20}) as c:
         write(b"m" * 255, b"x")
         eq(get(b"m" * 255), b"x")
         for call in (lambda: write(b"m" * 256, b"x"), lambda: os.mkdir(at(b"m" * 256)), lambda: os.stat(at(b"m" * 256))):
-            try:
-                call()
-            except OSError as e:
-                eq(e.errno, errno.ENAMETOOLONG)
-            else:
-                raise AssertionError("256 bytes were accepted")
+            fails(errno.ENAMETOOLONG, call)
 
     with t.claim("a key of 4,096 bytes can be created and listed; one byte more fails with ENAMETOOLONG"):
         key = b"/".join([b"k" * 127] * 32)
@@ -166,12 +162,7 @@ with Claims() as t, Cluster(config={"max_value_size": 64 << 20}) as c:
         os.close(f)
         eq(get(key), b"deep")
         eq(os.listdir(fd), [os.fsdecode(name)])
-        try:
-            os.open(name + b"k", os.O_CREAT | os.O_WRONLY, dir_fd=fd)
-        except OSError as e:
-            eq(e.errno, errno.ENAMETOOLONG)
-        else:
-            raise AssertionError("4,097 bytes were accepted")
+        fails(errno.ENAMETOOLONG, os.open, name + b"k", os.O_CREAT | os.O_WRONLY, dir_fd=fd)
         os.unlink(name, dir_fd=fd)
         os.close(fd)
         eq(c.http("PUT", url(b"k" * 4097), b"").status, 414)
@@ -187,12 +178,7 @@ with Claims() as t, Cluster(config={"max_value_size": 64 << 20}) as c:
         eq(read(b"max") == data, True)
         with open(at(b"max"), "r+b", buffering=0) as f:
             f.seek(64 << 20)
-            try:
-                f.write(b"x")
-            except OSError as e:
-                eq(e.errno, errno.EFBIG)
-            else:
-                raise AssertionError("one byte more was accepted")
+            fails(errno.EFBIG, f.write, b"x")
         eq(os.stat(at(b"max")).st_size, 64 << 20)
         os.unlink(at(b"max"))
 

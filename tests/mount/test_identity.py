@@ -1,11 +1,11 @@
 """test_identity.py - a descriptor stays with its file, and a path with its name, whatever another mount does."""
-import ctypes
 import os
 import pathlib
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from host.files import KEEP_SIZE, PUNCH_HOLE, fallocate
 from kvtest import Claims, Cluster, eq, need_root, soon, wait_feed
 from platform_marks import CONTAINER, fails_on
 from host.users import ALICE, BOB, acting_as, failure
@@ -18,8 +18,6 @@ CHANGES = {
     "truncate": lambda file: os.truncate(file, 1),
 }
 WRITERS = {"patch": os.O_RDWR, "append": os.O_WRONLY | os.O_APPEND, "overwrite": os.O_WRONLY | os.O_TRUNC}
-KEEP_SIZE, PUNCH_HOLE = 1, 2
-libc = ctypes.CDLL(None, use_errno=True)
 
 
 def state(path):
@@ -38,10 +36,6 @@ def make(name, data, over_http):
 def replace(name, data):
     (n / "next").write_bytes(data)
     os.rename(n / "next", n / name)
-
-
-def fallocate(fd, mode):
-    eq(libc.fallocate(fd, mode, ctypes.c_long(0), ctypes.c_long(1)), 0)
 
 
 with Claims() as t, Cluster(fsync="never") as c:
@@ -163,8 +157,8 @@ with Claims() as t, Cluster(fsync="never") as c:
                 eq(failure(remove, m / f"sticky/{i}"), "EPERM")
 
     with t.claim("a change of the data clears set-group-ID unless the user is in the group, and moves the times"):
-        changes = (lambda fd: os.write(fd, b"x"), lambda fd: os.ftruncate(fd, 1), lambda fd: fallocate(fd, 0),
-                   lambda fd: fallocate(fd, KEEP_SIZE), lambda fd: fallocate(fd, KEEP_SIZE | PUNCH_HOLE))
+        changes = (lambda fd: os.write(fd, b"x"), lambda fd: os.ftruncate(fd, 1), lambda fd: fallocate(fd, 0, 0, 1),
+                   lambda fd: fallocate(fd, KEEP_SIZE, 0, 1), lambda fd: fallocate(fd, KEEP_SIZE | PUNCH_HOLE, 0, 1))
         for i, change in enumerate(changes):
             for groups, want in ((), 0o666), ((BOB,), 0o2666):
                 (m / "setid").write_bytes(b"data")

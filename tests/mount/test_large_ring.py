@@ -1,7 +1,6 @@
 """A mount of more nodes than replicas: what its lookups cost, and what works while a replica set is down.
 
 The mounts that are measured have no timers (costs.py), so the counts are exact."""
-import errno
 import itertools
 import json
 import os
@@ -13,6 +12,7 @@ import urllib.request
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters import elastic
 from clusters.costs import TimelessMount, check_costs, costs_of, entered
+from host.users import failure
 from kvctl import kvctl
 from kvtest import Claims, Cluster, eq, metric, need_fuse, requests_sent, soon, wait_feed
 from platform_marks import CONTAINER, fails_on
@@ -36,14 +36,6 @@ def spend_checks(mount):
         absent(mount.path / f"d/spent-{i}")
 
 
-def error_of(call, *args):
-    try:
-        call(*args)
-    except OSError as error:
-        return errno.errorcode[error.errno]
-    return None
-
-
 def absent(path):
     eq(path.with_suffix(".absent").exists(), False)
 
@@ -64,7 +56,7 @@ def costs(t, c, a, b):
                 check_costs(each(reader, lambda path: eq(path.read_bytes(), path.name.encode())), (40, messages))
         check_costs(each(reader, absent), (40, 4))
     with t.claim("an open that follows a stat, or a refused open, sees the last write"):
-        for i, look in enumerate((os.stat, lambda path: error_of(os.open, f"{path}/x", os.O_RDONLY)) * 20):
+        for i, look in enumerate((os.stat, lambda path: failure(os.open, f"{path}/x", os.O_RDONLY)) * 20):
             c.http("PUT", f"/kv/fresh-{i}", b"old")
             look(b.path / f"fresh-{i}")
             c.http("PUT", f"/kv/fresh-{i}", b"new")
@@ -118,8 +110,8 @@ def two_dead(t, c, a, b):
         os.unlink(b.path / new[1])
         eq([(a.path / key).exists() for key in new[:3]], [False, False, True])
     with t.claim("what cannot be known fails, and is never absent or incomplete"):
-        eq([error_of(os.stat, b.path / key) for key in (lost, unknown)], ["EHOSTDOWN"] * 2)
-        eq(error_of(os.listdir, b.path / made), "EHOSTDOWN")
+        eq([failure(os.stat, b.path / key) for key in (lost, unknown)], ["EHOSTDOWN"] * 2)
+        eq(failure(os.listdir, b.path / made), "EHOSTDOWN")
     with t.claim("the cache still serves stat, and still hears of changes"):
         def stat_cost():
             before = requests_sent(a.path)

@@ -17,6 +17,7 @@ import unittest.mock
 sys.dont_write_bytecode = True
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ("lib", "explore")]
 import platforms  # noqa: E402
+from host.files import append
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, soon, wait_feed  # noqa: E402
 from failures.outages import outage  # noqa: E402
@@ -35,11 +36,6 @@ def replace(path, data):
     draft = path.with_name("draft")
     draft.write_bytes(data)
     draft.rename(path)
-
-
-def append(path, data):
-    with open(path, "ab") as f:
-        f.write(data)
 
 
 def stored(path):

@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from clusters.costs import listing_cost
+from host.files import fails
 from kvtest import Mount, connect, requests_sent, soon, wait_feed, with_steady_feed
 from ports import free_ports
 
@@ -119,6 +120,5 @@ def test_a_listing_shows_the_name_that_rmdir_has_found(cluster, make_late_mount,
     directory.mkdir()
     assert names(directory) == []
     change(cluster, "PUT", "dir/new")
-    with pytest.raises(OSError) as refusal:
-        directory.rmdir()
-    assert (refusal.value.errno, names(directory)) == (errno.ENOTEMPTY, ["new"])
+    fails(errno.ENOTEMPTY, directory.rmdir)
+    assert names(directory) == ["new"]

@@ -1,5 +1,6 @@
 """test_locks.py - flock and fcntl locks within one mount, and sqlite, which uses them. test_two_mounts.py has O_EXCL and mkdir."""
 import contextlib
+import errno
 import fcntl
 import pathlib
 import sqlite3
@@ -7,6 +8,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from host.files import fails
 from kvtest import Claims, Cluster, eq
 
 LIMIT_S = 60
@@ -26,14 +28,6 @@ def end(p):
     p.stdout.close()
 
 
-def is_free(take):
-    try:
-        take()
-        return True
-    except BlockingIOError:
-        return False
-
-
 INSERTER = """
 import sqlite3, sys
 db = sqlite3.connect(sys.argv[1], timeout=60)
@@ -51,18 +45,18 @@ with Claims() as t, Cluster(fsync="never") as c:
     with t.claim("flock excludes other processes of the mount until its holder exits"):
         p = holds(f, "fcntl.flock(fd, fcntl.LOCK_EX)")
         with open(f, "rb") as mine:
-            eq(is_free(lambda: fcntl.flock(mine, fcntl.LOCK_EX | fcntl.LOCK_NB)), False)
-            eq(is_free(lambda: fcntl.flock(mine, fcntl.LOCK_SH | fcntl.LOCK_NB)), False)
+            fails(errno.EAGAIN, fcntl.flock, mine, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fails(errno.EAGAIN, fcntl.flock, mine, fcntl.LOCK_SH | fcntl.LOCK_NB)
             end(p)
             fcntl.flock(mine, fcntl.LOCK_EX)
 
     with t.claim("an fcntl lock excludes others only from its range"):
         p = holds(f, "fcntl.lockf(fd, fcntl.LOCK_EX, 5, 2)")
         with open(f, "r+b") as mine:
-            eq(is_free(lambda: fcntl.lockf(mine, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 3)), False)
-            eq(is_free(lambda: fcntl.lockf(mine, fcntl.LOCK_EX | fcntl.LOCK_NB, 2, 0)), True)
+            fails(errno.EAGAIN, fcntl.lockf, mine, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 3)
+            fcntl.lockf(mine, fcntl.LOCK_EX | fcntl.LOCK_NB, 2, 0)
             end(p)
-            eq(is_free(lambda: fcntl.lockf(mine, fcntl.LOCK_EX | fcntl.LOCK_NB)), True)
+            fcntl.lockf(mine, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
     with t.claim("commands that are run with flock(1) take turns"):
         count = "n=$(cat count); echo $((n + 1)) > count"

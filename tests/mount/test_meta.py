@@ -11,28 +11,18 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-import platforms
+from host.directories import Dir
+from host.files import fails, opened
 from kvtest import Claims, Cluster, eq, need_root, soon
 from platform_marks import AS_USER, fails_on
 
 USER, GROUP, OTHER = 4001, 4002, 4003
-SUID, SGID = stat.S_ISUID, stat.S_ISGID
 YEAR_S = 31_556_952
 NS = 10**9
 TICK_NS = NS // 20  # the kernel's clock for file times may be this far behind
 
 
 # --- helpers ------------------------------------------------------------------------------------------------------
-
-
-def fails(code, call, *args, **kw):
-    """The call must fail with exactly this errno."""
-    try:
-        call(*args, **kw)
-    except OSError as e:
-        eq(errno.errorcode.get(e.errno, e.errno), errno.errorcode[code])
-    else:
-        raise AssertionError(f"{call} did not fail with {errno.errorcode[code]}")
 
 
 def as_user(call, uid=USER, gid=GROUP, groups=()):
@@ -57,15 +47,6 @@ def as_user(call, uid=USER, gid=GROUP, groups=()):
     if not done:
         raise out
     return out
-
-
-@contextlib.contextmanager
-def opened(path, flags, mode=0o644):
-    fd = os.open(path, flags, mode)
-    try:
-        yield fd
-    finally:
-        os.close(fd)
 
 
 def put(name, data=b"x", mode=0o644, owner=(0, 0), at=None):
@@ -562,8 +543,9 @@ def identity():
     with t.claim("listings show the inode numbers that stat reports, also for . and .."):
         with os.scandir(mnt / "i-dir2") as listing:
             eq({e.name: e.inode() for e in listing}, {"below": os.stat(mnt / "i-dir2/below").st_ino})
-        out = subprocess.run(["python3", "-c", DOTS, mnt / "i-dir2"], capture_output=True, check=True)
-        eq(out.stdout.decode().split(), [str(os.stat(mnt / "i-dir2").st_ino), str(os.stat(mnt).st_ino)])
+        with Dir(mnt / "i-dir2") as d:
+            inos = {name: d.ino for name in iter(d.read, None)}
+        eq((inos["."], inos[".."]), (os.stat(mnt / "i-dir2").st_ino, os.stat(mnt).st_ino))
 
     with t.claim("a file that was removed and created again, on either mount, has a new inode number"):
         for where in (mnt, other.path):
@@ -610,21 +592,6 @@ def identity():
             eq(os.pread(fd, 9, 0), b"DATA+")
         eq(os.path.lexists(p), False)
         eq(c.http("GET", "/kv/unlinked").status, 404)
-
-
-DOTS = """
-import ctypes, os, struct, sys
-libc = ctypes.CDLL(None)
-fd = os.open(sys.argv[1], os.O_RDONLY)
-buf = ctypes.create_string_buffer(4096)
-n = libc.syscall(217, fd, buf, 4096)
-found, at = {}, 0
-while at < n:
-    ino, off, reclen = struct.unpack_from("<QqH", buf.raw, at)
-    found[buf.raw[at + 19:at + reclen].split(b"\\0")[0]] = ino
-    at += reclen
-print(found[b"."], found[b".."])
-"""
 
 
 with Claims() as t, Cluster() as c:

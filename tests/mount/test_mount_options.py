@@ -5,9 +5,9 @@ import pathlib
 import shutil
 import subprocess
 import sys
-import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from failures.outages import error_of
 from kvtest import KVFS, Claims, Cluster, eq, metric, need_root, not_on, wait_until
 
 LIMIT_S = 30
@@ -18,12 +18,6 @@ def table_entry(mount):
     lines = pathlib.Path("/proc/self/mounts").read_text().splitlines()
     fields = next(line.split() for line in lines if f" {mount.path} " in line)
     return fields[0], fields[3].split(",")
-
-
-def error_of(call, *args):
-    with unittest.TestCase().assertRaises(OSError) as caught:
-        call(*args)
-    return caught.exception.errno
 
 
 def getxattr_calls(mount):

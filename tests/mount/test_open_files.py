@@ -11,6 +11,7 @@ import pytest
 
 import platforms
 from failures.outages import outage
+from host.files import fails
 from kvtest import KVFS, Threads, soon
 
 MIB = 1 << 20
@@ -158,9 +159,7 @@ def test_a_deleted_file_fails_only_once_bytes_are_lost(here, there):
     os.fsync(fd)
     assert (os.fstat(fd).st_size, os.read(fd, 3)) == (0, b"")
     os.write(fd, b"lost")
-    with pytest.raises(OSError) as failure:
-        os.close(fd)
-    assert failure.value.errno == errno.ESTALE
+    fails(errno.ESTALE, os.close, fd)
 
 
 def test_the_rotation_of_a_log_flushes_its_lines(there, log):

@@ -9,6 +9,7 @@ import time
 import pytest
 
 from failures.outages import outage
+from host.files import fails, opened
 from kvtest import soon
 
 OLD = b"old " * 5000
@@ -33,11 +34,8 @@ def test_stat_shows_the_overwrite_below_a_write_beside_an_old_reader(cluster, ma
 
 
 def read_without_fstat(path):
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
+    with opened(path, os.O_RDONLY) as descriptor:
         return b"".join(iter(lambda: os.read(descriptor, 128 << 10), b""))
-    finally:
-        os.close(descriptor)
 
 
 def test_read_ahead_adds_no_zeros_to_a_file_that_has_shrunk(cluster, mount):
@@ -114,7 +112,5 @@ def test_a_bind_mount_of_a_deleted_file_lets_no_writer_end_the_version_of_a_read
         cluster.http("PUT", "/kv/f", b"new")
         assert (mount.path / "f").read_bytes() == b"new"
         (mount.path / "f").unlink()
-        with pytest.raises(OSError) as refusal:
-            open(bound, "r+b")
-        assert refusal.value.errno == errno.ESTALE
+        fails(errno.ESTALE, open, bound, "r+b")
         assert reader.read() == OLD[4:]

@@ -5,6 +5,7 @@ import os
 import pytest
 
 from clusters.elastic import owners, status
+from host.files import fails, opened
 from kvtest import soon
 
 
@@ -58,14 +59,9 @@ def test_a_directory_whose_files_are_out_of_reach_is_not_empty(cluster, make_mou
     name = next(name for name in (f"d{i}" for i in range(200)) if {4, 5} <= owners(cluster, f"{name}/"))
     (one.path / name).mkdir()
     store(cluster, next(key for key in (f"{name}/f{i}" for i in range(200)) if owners(cluster, key) == dead))
-    directory = os.open(one.path / name, os.O_RDONLY)
-    try:
+    with opened(one.path / name, os.O_RDONLY) as directory:
         cluster.kill9(*dead)
         assert listing(directory) == ([], errno.EHOSTDOWN)
-        with pytest.raises(OSError) as failure:
-            (one.path / name).rmdir()
-        assert failure.value.errno == errno.EHOSTDOWN
+        fails(errno.EHOSTDOWN, os.rmdir, one.path / name)
         cluster.start(*dead)
         soon(lambda: len(listing(one.path / name)[0]), 1)
-    finally:
-        os.close(directory)

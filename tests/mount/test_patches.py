@@ -9,6 +9,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from features.keys import replicated
+from host.files import fails
 from kvtest import Claims, Cluster, eq, wait_until
 
 LIMIT_S = 60
@@ -148,12 +149,7 @@ with Claims() as t, Cluster() as c:
             eq(os.fstat(f.fileno()).st_size, TIB)
             eq({offset: os.pread(f.fileno(), len(data), offset) for offset, data in marks.items()}, marks)
             eq(os.pread(f.fileno(), MIB, TIB // 2), bytes(MIB))
-            try:
-                os.pwrite(f.fileno(), b"x", TIB)
-            except OSError as e:
-                eq(e.errno, errno.EFBIG)
-            else:
-                raise AssertionError("a write beyond the limit succeeded")
+            fails(errno.EFBIG, os.pwrite, f.fileno(), b"x", TIB)
 
     with t.claim("renaming and shrinking it are as cheap"), cheap("shrunk"):
         (m / "sparse").rename(m / "shrunk")

@@ -6,13 +6,8 @@ import pytest
 
 from failures.outages import error_of, opened, outage
 from failures.restarts import crash, reload
+from host.files import contents, fails
 from kvtest import eq, soon
-
-
-def contents(f):
-    data = os.pread(f.fileno(), 100, 0)
-    assert os.fstat(f.fileno()).st_size == len(data)
-    return data
 
 
 @pytest.fixture
@@ -96,9 +91,7 @@ def test_in_an_outage_a_later_writer_sees_the_write_and_its_close_fails(cluster,
         with outage(cluster, cluster.nodes()):
             earlier.write(b"N")
             assert os.pread(later.fileno(), 7, 0) == b"New con"
-            with pytest.raises(OSError) as failure:
-                later.close()
-            assert failure.value.errno == errno.EHOSTDOWN
+            fails(errno.EHOSTDOWN, later.close)
     os.fsync(earlier.fileno())
     assert cluster.http("GET", "/kv/f").body == b"New contents"
 

@@ -1,5 +1,4 @@
 """test_random.py - random operations on one file, by several handles, a mapping and another mount, compared with a model."""
-import ctypes
 import errno
 import mmap
 import os
@@ -9,19 +8,13 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from host.files import KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE, fallocate
 from kvtest import Claims, Cluster, eq
 
 SEED = int(os.environ.get("KVTEST_SEED", 1))
 LIMIT_S = float(os.environ.get("RANDOM_S", 6))
 STEPS_MIN = 100  # however slow the machine is
 SIZES_MAX = (3 << 20, 3 << 20, 12 << 20)  # the last is more than the mount keeps in memory
-KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
-libc = ctypes.CDLL(None, use_errno=True)
-
-
-def fallocate(fd, mode, off, n):
-    if libc.fallocate(fd, mode, ctypes.c_long(off), ctypes.c_long(n)) != 0:
-        raise OSError(ctypes.get_errno(), "fallocate")
 
 
 class Model:

@@ -1,5 +1,4 @@
 """test_read_one.py - mounts with read=one: reads cost less, may be outdated, and work without a quorum. No update is lost."""
-import errno
 import os
 import pathlib
 import subprocess
@@ -8,19 +7,12 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import throttled
 from features.keys import replicated
+from host.files import append
+from host.users import failure
 from kvtest import Claims, Cluster, KVFS, cost, eq, wait_until
 from ports import free_ports
 
 BASE = free_ports()
-
-
-def failure(call):
-    """The name of the error that the call must fail with."""
-    try:
-        got = call()
-    except OSError as e:
-        return errno.errorcode[e.errno]
-    raise AssertionError(f"it succeeded: {got!r}")
 
 
 def first_of(c, key):
@@ -31,11 +23,6 @@ def in_place(path, at, data):
     fd = os.open(path, os.O_RDWR)
     os.pwrite(fd, data, at)
     os.close(fd)
-
-
-def append(path, data):
-    with open(path, "ab") as f:
-        f.write(data)
 
 
 def refused_options(t, c):

@@ -1,6 +1,5 @@
 """A secured cluster goes from three nodes to six, and on to the three new ones, while mounts and a gateway use it."""
 import contextlib
-import errno
 import fcntl
 import functools
 import os
@@ -13,6 +12,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import CHANGE_LIMIT_S, fill, join, names, numbers, refusal, run, throttled, wait_phase
+from host.users import failure
 from kvctl import kvctl
 from kvtest import Claims, Gateway, cost, eq, meanwhile, soon, wait_until
 from ports import free_ports
@@ -56,12 +56,7 @@ class Load:
 
 def is_locked(path):
     with open(path, "rb") as f:
-        try:
-            fcntl.flock(f, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError as e:
-            eq(e.errno, errno.EAGAIN)
-            return True
-    return False
+        return {None: False, "EAGAIN": True}[failure(fcntl.flock, f, fcntl.LOCK_EX | fcntl.LOCK_NB)]
 
 
 def trickle(_, k):

@@ -1,5 +1,4 @@
 """test_scopes.py - mounts with prefix and read-only tokens."""
-import errno
 import fcntl
 import os
 import subprocess
@@ -8,17 +7,10 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from features import wire  # noqa: E402
+from host.users import failure
 from kvctl import kvctl  # noqa: E402
 from kvtest import KVFS, Claims, cost, eq, soon  # noqa: E402
 from clusters.tokens import TokenCluster  # noqa: E402
-
-
-def error_of(call, *args):
-    try:
-        call(*args)
-    except OSError as e:
-        return errno.errorcode[e.errno]
-    return None
 
 
 def mount(name):
@@ -75,7 +67,7 @@ with Claims() as t, TokenCluster(store="memory") as c:
             plant(f"{target}-{name}", wire.note("receipt", moved.encode()))
             plant(moved, wire.note("intent", f"{target}-{name}".encode()))
             plant(pending, wire.note("intent", f"{target}-never-{name}".encode()))
-            eq(error_of((root / f"{name}-moved").read_text), "ENOENT")
+            eq(failure((root / f"{name}-moved").read_text), "ENOENT")
             eq((root / f"{name}-pending").read_text(), "v")
 
     with t.claim("a write to an open file gets past an intent that leads out of the prefix"):
@@ -125,16 +117,16 @@ with Claims() as t, TokenCluster(store="memory") as c:
         soon(lambda: cost(rw, (rw / "large").stat, 10), 0)
 
     with t.claim("a read-only token mounts read-only, and can lock"):
-        eq(error_of((ro / "new").write_text, "x"), "EROFS")
+        eq(failure((ro / "new").write_text, "x"), "EROFS")
         with open(ro / "large") as shared, open(rw / "large") as exclusive:
             fcntl.flock(shared, fcntl.LOCK_SH)
-            eq(error_of(fcntl.flock, exclusive, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN")
+            eq(failure(fcntl.flock, exclusive, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN")
 
     with t.claim("a file that leaves the prefix is closed to its descriptors, and can be opened again once it is back"):
         (rw / "leaves").write_text("v")
         with open(rw / "leaves") as before:
             (everything / "team/leaves").rename(everything / "abroad")
-            eq(error_of(fcntl.flock, before, fcntl.LOCK_SH), "EACCES")
+            eq(failure(fcntl.flock, before, fcntl.LOCK_SH), "EACCES")
             (everything / "abroad").rename(everything / "team/returned")
             with open(rw / "returned") as again:
                 fcntl.flock(again, fcntl.LOCK_SH)
@@ -171,11 +163,11 @@ with Claims() as t, TokenCluster(store="memory") as c:
 
     with t.claim("a revoked token gives EACCES until its file has a new one"):
         kvctl(c, "token", "revoke", "writer", code=5)  # node 3 cannot confirm it
-        eq(error_of((rw / "large").read_bytes), "EACCES")
-        eq(error_of((rw / "denied").mkdir), "EACCES")
+        eq(failure((rw / "large").read_bytes), "EACCES")
+        eq(failure((rw / "denied").mkdir), "EACCES")
         assert "revoked" in refusal(f"token_file={c.file('writer')}")
         c.create("writer", "--prefix", "team/")
-        soon(lambda: error_of((rw / "allowed").mkdir), None)
+        soon(lambda: failure((rw / "allowed").mkdir), None)
 
     with t.claim("the token is neither in .kvfs nor in the log"):
         texts = [(rw / ".kvfs" / name).read_text() for name in ("config", "status", "metrics")]

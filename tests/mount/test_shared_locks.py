@@ -16,6 +16,7 @@ from fcntl import F_RDLCK, F_UNLCK, F_WRLCK, LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN,
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
+from failures.outages import error_of
 from kvtest import Claims, Cluster, Threads, connect, cost, eq, is_frozen, soon, wait_until
 from workloads.lockers import Lockers
 from ports import free_ports
@@ -29,14 +30,6 @@ stack = contextlib.ExitStack()  # of the current test
 
 def opened(mount, name, flags=os.O_RDWR | os.O_CREAT):
     return stack.enter_context(open(os.open(mount.path / name, flags, 0o644), "r+b", buffering=0))
-
-
-def error_of(call, *args):
-    try:
-        call(*args)
-    except OSError as e:
-        return e.errno
-    return 0
 
 
 def gets(f, how=LOCK_EX):

@@ -11,6 +11,8 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import TimelessMount, check_costs, check_waste, entered
+from features.writebehind import barrier
+from host.files import fails
 from kvtest import Claims, Cluster, eq, requests_sent, wait_feed
 
 DIRS = [f"d{i:02}" for i in range(40)]
@@ -28,14 +30,6 @@ def messages(call, *args):
     before = requests_sent(top)
     call(*args)
     return requests_sent(top) - before
-
-
-def rmdir_error(path):
-    try:
-        os.rmdir(path)
-    except OSError as e:
-        return e.errno
-    return 0
 
 
 def filled(name):
@@ -109,11 +103,10 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
             path = filled(f"raced{i}")
             for file in FILES:
                 os.unlink(path / file)
-            os.fsync(fd := os.open(path, os.O_RDONLY))  # stores its time
-            os.close(fd)
+            barrier(path)  # stores its time
             etag = c.http("GET", f"/kv/raced{i}/").headers["ETag"]
             c.http("PUT", f"/kv/raced{i}/late", b"")
-            eq(rmdir_error(path), errno.ENOTEMPTY)
+            fails(errno.ENOTEMPTY, os.rmdir, path)
             eq(c.http("GET", f"/kv/raced{i}/").headers["ETag"], etag)
 
     with t.claim("with three replicas a move takes 12 messages a key"), Cluster(3, fsync="never") as c:

@@ -10,34 +10,19 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from features.keys import replicated
+from features.writebehind import barrier
+from host.files import fails, opened, times
 from kvtest import Claims, Cluster, connect, eq, need_root, soon, together
 
 
 def size_and_time(path):
     """Size and mtime as an open sees them. Those are always up to date, whatever is cached."""
-    fd = os.open(path, os.O_RDONLY)
-    try:
+    with opened(path, os.O_RDONLY) as fd:
         st = os.fstat(fd)
         return st.st_size, st.st_mtime_ns
-    finally:
-        os.close(fd)
 
 
 # --- the times of directories --------------------------------------------------------------------
-
-
-def times(path):
-    st = os.stat(path)
-    return st.st_mtime_ns, st.st_ctime_ns
-
-
-def sync(path):
-    """fsync of a directory."""
-    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)
 
 
 def settled(*pairs):
@@ -59,7 +44,7 @@ def names_move_times(w, r, top):
         (w / top / f).write_bytes(b"")
     os.mkdir(w / top / "rmdir/d")
     for d in dirs:
-        sync(w / d)
+        barrier(w / d)
     before = {d: times(w / d) for d in dirs}
     yield
     for d in dirs:
@@ -91,7 +76,7 @@ def directory_times():
         w, r = strict[0], strict[1]
         os.mkdir(w / "synced")
         os.mkdir(w / "synced/d")
-        sync(w / "synced")
+        barrier(w / "synced")
         eq(times(r / "synced"), times(w / "synced"))
         e = c.mount("e")
         os.mkdir(e.path / "synced/e")
@@ -288,12 +273,7 @@ with Claims() as t, Cluster() as c:
         os.mkdir(a / "busy")
         fd = os.open(a / "busy/f", os.O_CREAT | os.O_WRONLY)
         os.write(fd, b"x")
-        try:
-            os.rmdir(a / "busy")
-        except OSError as e:
-            eq(e.errno, errno.ENOTEMPTY)
-        else:
-            raise AssertionError("rmdir succeeded")
+        fails(errno.ENOTEMPTY, os.rmdir, a / "busy")
         os.close(fd)
         eq((b / "busy/f").read_bytes(), b"x")
 

@@ -7,6 +7,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from failures.outages import error_of
 from kvtest import Claims, Cluster, eq, soon, wait_until
 from faultrun.large_files import version_bytes
 
@@ -18,14 +19,6 @@ def stored(key):
     """Returns the value, or the status if there is none."""
     response = c.http("GET", f"/kv/{key}")
     return response.body if response.status == 200 else response.status
-
-
-def close_error(f):
-    try:
-        f.close()
-    except OSError as e:
-        return e.errno
-    return 0
 
 
 def unstored(mount):
@@ -57,7 +50,7 @@ with Claims() as t, Cluster() as c:
         log.write(b"two\n")
         soon((n / "service.log").read_bytes, b"one\ntwo\n")
         mount.kill9()
-        close_error(log)
+        error_of(log.close)
         mount.start()
         eq((m / "service.log").read_bytes(), b"one\ntwo\n")
 
@@ -134,7 +127,7 @@ with Claims() as t, Cluster() as c:
     with t.claim("without a quorum close fails, and .kvfs/status shows the queue"):
         for f in files.values():
             f.write(b"new")
-        eq({name: close_error(f) for name, f in files.items()}, dict.fromkeys(files, errno.EHOSTDOWN))
+        eq({name: error_of(f.close) for name, f in files.items()}, dict.fromkeys(files, errno.EHOSTDOWN))
         soon(lambda: unstored(mount), set(files))
         soon(lambda: mount.status()["files"]["n_queued"], len(files))
 
@@ -167,7 +160,7 @@ with Claims() as t, Cluster() as c:
         c.kill9(2, 3)
         for f in files.values():
             f.write(data)
-            eq(close_error(f), errno.EHOSTDOWN)
+            eq(error_of(f.close), errno.EHOSTDOWN)
         wait_until(lambda: (s := mount.status()["files"])["n_dirty"] == s["n_queued"], LIMIT_S, "all are released")
         eq(len(unstored(mount)), len(files))
         c.start(2)

@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from clusters.disks import SmallDiskCluster
+from host.files import append
 from kvctl import kvctl
 from kvtest import KVFS, ROOT, SHORT_TIMEOUT, not_on, soon, wait_feed, wait_until
 from host.users import failure
@@ -54,11 +55,6 @@ def create(path, size):
     barrier(path.parent)
     path.with_suffix(".dir").mkdir()
     return data
-
-
-def append(path, data):
-    with open(path, "ab") as f:
-        f.write(data)
 
 
 def replace(path, data):

@@ -9,6 +9,7 @@ import time
 import zlib
 
 from faultrun.bystanders import SETTLE_LIMIT_S, Bystander
+from features.writebehind import barrier
 from kvtest import Mount, eq
 
 FOLDER = "beside-behind/"
@@ -70,11 +71,7 @@ class Life:
                 os.close(fd)
 
     def barrier(self):
-        fd = os.open(self.tops[1].parent, os.O_RDONLY)
-        try:
-            os.fsync(fd)
-        finally:
-            os.close(fd)
+        barrier(self.tops[1].parent)
         self.n_stored = len(self.calls) - 1
 
     def check(self, root, since):

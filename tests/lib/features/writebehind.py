@@ -1,15 +1,13 @@
 """writebehind.py - what the tests of -o writebehind share."""
 import os
 
+from host.files import opened
 from kvtest import metric
 
 
 def barrier(directory):
-    fd = os.open(directory, os.O_RDONLY)
-    try:
+    with opened(directory, os.O_RDONLY) as fd:
         os.fsync(fd)
-    finally:
-        os.close(fd)
 
 
 def unstored(mount):

@@ -4,17 +4,11 @@ import mmap
 import platform
 import struct
 
+from host.files import syscall
+
 SETUP, DESTROY, SUBMIT, GETEVENTS = (206, 207, 209, 208) if platform.machine() == "x86_64" else (0, 1, 2, 4)
 READ, WRITE = 0, 1
 DEPTH_MAX = 1024
-libc = ctypes.CDLL(None, use_errno=True)
-
-
-def syscall(number, *arguments):
-    result = libc.syscall(number, *(ctypes.c_long(a) if isinstance(a, int) else a for a in arguments))
-    if result < 0:
-        raise OSError(ctypes.get_errno(), f"system call {number}")
-    return result
 
 
 class Queue:

@@ -1,23 +1,16 @@
 """bind_mounts.py - bind mounts, plain and ID-mapped. They are attached nowhere, and end with their descriptor."""
 import contextlib
-import ctypes
 import os
 import pathlib
 import struct
 import subprocess
 
+from host.files import syscall
 from kvtest import unavailable_on_host
 
 OPEN_TREE, MOUNT_SETATTR = 428, 442  # the same on all architectures
 AT_FDCWD, AT_EMPTY_PATH, OPEN_TREE_CLONE, MOUNT_ATTR_IDMAP = -100, 0x1000, 1, 0x100000
 SHIFT = 100_000  # through an ID-mapped mount, the host's user SHIFT + N owns the files that are stored with N
-libc = ctypes.CDLL(None, use_errno=True)
-
-
-def syscall(*args):
-    if (result := libc.syscall(*(ctypes.c_long(arg) if isinstance(arg, int) else arg for arg in args))) < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    return result
 
 
 def map_ids(tree):

@@ -3,6 +3,7 @@ import contextlib
 import fcntl
 import os
 
+from host.files import opened
 from kvtest import Threads, requests_sent
 
 LIMIT_S = 300
@@ -17,11 +18,8 @@ def on_each(mounts, work):
 
 def append(path, line):
     """As `echo >>`, but an error of close counts too."""
-    fd = os.open(path, os.O_WRONLY | os.O_APPEND)
-    try:
+    with opened(path, os.O_WRONLY | os.O_APPEND) as fd:
         os.write(fd, line.encode() + b"\n")
-    finally:
-        os.close(fd)
 
 
 def append_lines(mounts, name_of, n_lines):
