@@ -707,8 +707,17 @@ class Mount:
     def log(self):
         return self.log_path.read_text(errors="replace")
 
+    def wait_logged(self, text, limit_s=START_LIMIT_S):
+        wait_until(lambda: text in self.log(), limit_s, f"{self.path.name} logs {text!r}")
+
     def status(self):
         return json.loads((self.path / ".kvfs/status").read_text())
+
+    def locks(self):
+        return json.loads((self.path / ".kvfs/locks").read_text())
+
+    def metric(self, name):
+        return mount_metric(self.path, name)
 
     def wait_alive(self, *nodes):
         """Waits until the mount has noticed that these nodes are back. Until then its calls may fail at once."""
@@ -738,6 +747,16 @@ class Mount:
     def sigcont(self):
         self.proc.send_signal(signal.SIGCONT)
 
+    @contextlib.contextmanager
+    def frozen(self):
+        """All threads are stopped during the block."""
+        self.sigstop()
+        try:
+            wait_until(lambda: is_frozen(self.proc.pid), STOP_LIMIT_S, f"{self.path.name} is frozen")
+            yield
+        finally:
+            self.sigcont()
+
     def _unmount(self):
         if is_mounted(self.path):
             subprocess.run(["fusermount3", "-u", "-z", str(self.path)], stderr=subprocess.DEVNULL, check=False)
@@ -757,9 +776,13 @@ class Mount:
         self._unmount()
 
 
+def mount_metric(mountpoint, name):
+    return metric((mountpoint / ".kvfs/metrics").read_text(), name)
+
+
 def requests_sent(mountpoint):
     """How many requests the mount has sent to replicas so far. Probes do not count."""
-    return int(metric((mountpoint / ".kvfs/metrics").read_text(), "kvfs_peer_requests_total"))
+    return int(mount_metric(mountpoint, "kvfs_peer_requests_total"))
 
 
 def cost(mountpoint, call, times):

@@ -9,7 +9,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.clocks import ERA_US, WallClocks  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Mount, eq, metric, soon, wait_until  # noqa: E402
+from kvtest import Claims, Mount, eq, soon, wait_until
 from clusters.tokens import TokenCluster, bearer  # noqa: E402
 
 HOUR, DAY, YEAR = 3600, 86400, 365 * 86400
@@ -91,7 +91,7 @@ with Claims() as t, ClockCluster() as c:
         for off in 2 * HOUR, 0:
             c.clocks.set("mnt", off)
             assert is_dated_right("file", lambda: (m.path / "file").write_bytes(b"%d" % off)), off
-            eq(round(metric((m.path / ".kvfs/metrics").read_text(), "kvfs_clock_skew_seconds") / 10), off / 10)
+            eq(round(m.metric("kvfs_clock_skew_seconds") / 10), off / 10)
         assert "clock is ahead of" in m.log() and "clock-agrees" in m.log(), m.log()
 
     with t.claim("writes right after a restart of all nodes are dated exactly"):

@@ -9,7 +9,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
-from kvtest import Claims, Cluster, Threads, eq, meanwhile, metric, soon, wait_feed, wait_until
+from kvtest import Claims, Cluster, Threads, eq, meanwhile, mount_metric, soon, wait_feed, wait_until
 from platform_marks import CONTAINER, fails_on
 from host.users import failure
 
@@ -19,10 +19,6 @@ LIMIT_S = 30  # less than the minute after which the kernel drops a name by itse
 
 def stored(key):
     return c.http("GET", f"/kv/{key}").body
-
-
-def gauge(mount, name):
-    return metric((mount / ".kvfs/metrics").read_text(), name)
 
 
 def first_difference(got, want):
@@ -161,4 +157,4 @@ with Claims() as t, Cluster(fsync="never") as c:
         with open(idle / "many0", "r+b", buffering=0) as f:
             for _ in range(2):
                 os.pwrite(f.fileno(), b"abc", 7)
-            eq(gauge(idle, "kvfs_dirty_bytes"), 3)
+            eq(mount_metric(idle, "kvfs_dirty_bytes"), 3)

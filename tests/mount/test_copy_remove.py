@@ -84,8 +84,7 @@ def test_a_copy_is_like_its_source_and_independent(make_cluster, n_nodes):
 
 def test_a_copy_shares_blocks(make_cluster):
     def received():
-        lines = cluster.http("GET", "/metrics").body.splitlines()
-        return sum(float(line.split()[-1]) for line in lines if line.startswith(b"kvfs_http_received_bytes_total"))
+        return cluster.metric(1, "kvfs_http_received_bytes_total")
 
     cluster = make_cluster(n=3)
     data = random.Random(1).randbytes(16 << 20)

@@ -13,7 +13,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import PausableCluster, TimelessMount, check_costs, check_waste, costs_of, entered
 from host.users import failure
-from kvtest import Claims, eq, metric, requests_sent, soon, wait_feed
+from kvtest import Claims, eq, metric, mount_metric, requests_sent, soon, wait_feed
 
 NAMES = [f"f{i:02}" for i in range(40)]
 DIRECTORIES = "d", "plain", "tar", "calls", "unlink", "rmdir", "git", "save"
@@ -34,7 +34,7 @@ def calls_served(status_files):
 
 def rounds_sent(mount):
     """Messages that nobody waits for share the request of a later one."""
-    return metric((mount / ".kvfs/metrics").read_text(), "kvfs_peer_http_requests_total")
+    return mount_metric(mount, "kvfs_peer_http_requests_total")
 
 
 def each(counter, directory, operation):

@@ -4,7 +4,7 @@ import fcntl
 import os
 
 import platforms
-from kvtest import is_frozen, soon, wait_until
+from kvtest import soon
 from failures.outages import error_of, opened, proceed, program
 
 TRY_LOCK = fcntl.LOCK_EX | fcntl.LOCK_NB
@@ -12,11 +12,8 @@ TRY_LOCK = fcntl.LOCK_EX | fcntl.LOCK_NB
 
 def lose_lock(old, successor, stack):
     """The old mount sleeps until the other has taken the file `lock` from it."""
-    old.sigstop()
-    stack.callback(old.sigcont)
-    wait_until(lambda: is_frozen(old.proc.pid), 30, "the mount is frozen")
-    fcntl.flock(opened(stack, successor.path / "lock"), fcntl.LOCK_EX)
-    old.sigcont()
+    with old.frozen():
+        fcntl.flock(opened(stack, successor.path / "lock"), fcntl.LOCK_EX)
 
 
 def test_fcntl_reports_no_conflict_with_a_dead_delegate(mount, make_mount, stack):

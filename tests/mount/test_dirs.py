@@ -10,7 +10,7 @@ import threading
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from host.directories import Dir
 from host.users import failure
-from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, requests_sent, soon, together, wait_until, with_steady_feed
+from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, requests_sent, soon, together, with_steady_feed
 
 N = int(os.environ.get("DIRS_ENTRIES", "1200" if os.environ.get("KVFS_TEST_SANITIZED") else "3000"))  # a page has 1,000
 
@@ -205,14 +205,11 @@ with Claims() as t, Cluster(fsync="never") as c:
         eq((len(os.listdir(a / "busy2/sub")), (b / "busy").exists()), (n + len(kept), False))
 
     with t.claim("a mount frees the inodes that the kernel has forgotten"), c.mount("forgets") as fresh:
-        def n_inodes():
-            return int(re.search(r"^kvfs_inodes (\d+)", (fresh.path / ".kvfs/metrics").read_text(), re.M).group(1))
-
-        before = n_inodes()
+        before = fresh.metric("kvfs_inodes")
         fill(c, "mem/", 100)
         held = [os.open(path, os.O_PATH) for path in (fresh.path / "mem").iterdir()]
-        eq(n_inodes(), before + 101)
+        eq(fresh.metric("kvfs_inodes"), before + 101)
         for fd in held:
             os.close(fd)
         lines("rm -r mem", fresh.path)
-        wait_until(lambda: n_inodes() == before, 30, "the inodes are freed")
+        soon(lambda: fresh.metric("kvfs_inodes"), before)

@@ -1,7 +1,6 @@
 """test_exclusive.py - one exclusive mount holds a tree, and one that has lost it can change nothing."""
 import errno
 import fcntl
-import json
 import os
 import time
 
@@ -13,7 +12,7 @@ from kvtest import Threads, is_mounted, wait_until
 from failures.outages import error_of, opened, outage, proceed, program
 from features import wire
 from features.quotas import set_quota
-from features.standby import LIMIT_S, frozen, refusal, stand_by
+from features.standby import LIMIT_S, refusal, stand_by
 from clusters.elastic import owners
 from clusters.tokens import TokenCluster
 
@@ -28,7 +27,7 @@ def holder(make_mount):
 
 
 def trees(mount):
-    return {tree["subdir"]: tree["pid"] for tree in json.loads((mount.path / ".kvfs/locks").read_text())["trees"]}
+    return {tree["subdir"]: tree["pid"] for tree in mount.locks()["trees"]}
 
 
 def test_contrary_options_are_refused(cluster):
@@ -82,7 +81,7 @@ def test_the_loser_changes_nothing_and_ends(cluster, make_mount, stack):
     programs = [program(stack, old, f"f = open('{name}', '{'r+b' if name in before else 'ab'}', 0)\n"
                                     + before.get(name, ""), change) for name, change in changes.items()]
     new = stand_by(cluster, "standby", OPTIONS)
-    with frozen(old):
+    with old.frozen():
         proceed(*programs[:-1])
         new.wait_mounted(LIMIT_S)
         for name in changes:

@@ -1,7 +1,6 @@
 """test_exclusive_behind.py - the options exclusive and writebehind together. sim_exclusive_behind delays messages."""
 import errno
 import fcntl
-import json
 import os
 import time
 
@@ -12,7 +11,7 @@ from kvctl import kvctl
 from kvtest import Threads, is_mounted, wait_feed, wait_until
 from failures.outages import error_of, opened, outage, proceed, program
 from features.quotas import set_quota
-from features.standby import LIMIT_S, frozen, refusal, stand_by
+from features.standby import LIMIT_S, refusal, stand_by
 from clusters.tokens import TokenCluster
 from features.writebehind import barrier, contents, unstored
 
@@ -49,14 +48,14 @@ def test_the_loser_discards_its_batches_and_ends(cluster, holder, stack, options
     (holder.path / "unflushed").write_text("old")
     syncer = program(stack, holder, "f = os.open('.', os.O_RDONLY)", "os.fsync(f)")
     new = stand_by(cluster, "standby", options)
-    with frozen(holder):
+    with holder.frozen():
         proceed(syncer)
         new.wait_mounted(LIMIT_S)
     assert holder.wait_ended(LIMIT_S) == 32 and syncer.wait(LIMIT_S) != 0
     assert "tree-lost" in holder.log() and "not_stored key=unflushed" in holder.log()
     assert contents(new.path) == {"confirmed": b"old", "link": b"old"}
     assert cluster.http("GET", "/kv/unflushed").status == 404
-    assert len(json.loads((new.path / ".kvfs/locks").read_text())["write_behind"]) == ("writebehind" in options)
+    assert len(new.locks()["write_behind"]) == ("writebehind" in options)
 
 
 def test_an_unmount_flushes_and_hands_over_without_waiting_for_a_lease(cluster, make_mount):
@@ -71,7 +70,7 @@ def test_an_unmount_flushes_and_hands_over_without_waiting_for_a_lease(cluster, 
 def test_losing_the_tree_lock_alone_ends_the_mount(cluster, holder, make_mount):
     assert "has a write-behind mount of /" in refusal(cluster, "writebehind")[1]
     (holder.path / "unflushed").touch()
-    with frozen(holder):
+    with holder.frozen():
         make_mount("writebehind")
     assert holder.wait_ended(LIMIT_S) == 32
     assert cluster.http("GET", "/kv/unflushed").status == 404
@@ -84,10 +83,10 @@ def test_mounts_with_one_option_each_may_overlap_and_say_so(cluster, make_mount)
     exclusive = make_mount("exclusive")
     assert "tree-shared with=writebehind" in exclusive.log() and "waiting-for-tree" not in exclusive.log()
     for mount, place in (behind, {"subdir": "/a/"}), (exclusive, {"below": "/"}):
-        locks = json.loads((mount.path / ".kvfs/locks").read_text())
+        locks = mount.locks()
         assert [tree["pid"] for tree in locks["trees"]] == [exclusive.status()["pid"]]
         assert locks["write_behind"] == [{**place, "host": os.uname().nodename, "pid": behind.status()["pid"]}]
-    wait_until(lambda: "tree-shared with=exclusive" in behind.log(), 60, "the earlier mount warns too")
+    behind.wait_logged("tree-shared with=exclusive", 60)
     assert exclusive.log().count("tree-shared") == 1
     behind.stop()
     assert "tree-shared with=exclusive" in make_mount("writebehind").log()

@@ -9,7 +9,7 @@ import pytest
 from kvctl import kvctl
 from kvtest import soon
 from failures.outages import error_of, opened
-from features.standby import LIMIT_S, frozen, stand_by
+from features.standby import LIMIT_S, stand_by
 from clusters.tokens import TokenCluster
 from features.writebehind import barrier, contents
 
@@ -99,7 +99,7 @@ def test_revoking_needs_the_rights_of_the_tree_and_frees_it(make_cluster):
     old = cluster.mount("old", ["exclusive", f"lock_lease={LEASE_S}"])
     kvctl(cluster, "--token-file", cluster.file("team"), "tree", "revoke", "/", code=4)
     assert [tree["state"] for tree in listed(cluster)] == ["held"]
-    with frozen(old):
+    with old.frozen():
         kvctl(cluster, "tree", "revoke", "/")
         assert listed(cluster) == []
     assert old.wait_ended(LIMIT_S) == 32

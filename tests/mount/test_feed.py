@@ -13,7 +13,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import entered
 from failures.outages import error_of, outage
 from host.files import opened
-from kvtest import Claims, Cluster, cost, eq, is_frozen, requests_sent, soon, wait_feed, wait_until, with_steady_feed
+from kvtest import Claims, Cluster, cost, eq, requests_sent, soon, wait_feed, wait_until, with_steady_feed
 
 SHOWS_LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself
 N = 300
@@ -373,11 +373,9 @@ with Claims() as t, Cluster() as c:
 
     with t.claim("a mount that was frozen, and missed changes, opens the current contents at once, and soon caches again"):
         keeps(b, "d/f004")
-        mb.sigstop()
-        wait_until(lambda: is_frozen(mb.proc.pid), 30, "it is frozen")
-        (a / "d/f004").write_bytes(b"changed while it slept")
-        threading.Event().wait(1.5)  # a feed counts as broken after a second of silence
-        mb.sigcont()
+        with mb.frozen():
+            (a / "d/f004").write_bytes(b"changed while it slept")
+            threading.Event().wait(1.5)  # a feed counts as broken after a second of silence
         eq((b / "d/f004").read_bytes(), b"changed while it slept")
         soon(lambda: os.stat(b / "d/f004").st_size, 22)
         soon(lambda: cost(b, lambda: os.stat(b / "d/f004"), 300), 0)

@@ -1,6 +1,5 @@
 """test_gateways.py - three gateways and two mounts on one cluster while a node, and then the Redis of another, is killed
 and returns: no operation fails, nothing is lost, and all of them report which node is down, and since when."""
-import json
 import os
 import pathlib
 import subprocess
@@ -92,7 +91,7 @@ def by_file(folder, last):
 
 
 def rows(mount):
-    return {n["id"]: n for n in json.loads((mount.path / ".kvfs/status").read_text())["nodes"]}
+    return {n["id"]: n for n in mount.status()["nodes"]}
 
 
 def all_see(views, node, alive):
@@ -114,7 +113,7 @@ def told_as_down(views, mounts, node):
         row = view()[node]
         assert row["since"].startswith("20") and row["last_error"], row
     for m in mounts:
-        wait_until(lambda m=m: f"node-down node={node} " in m.log(), SEEN_LIMIT_S, "the mount's log says so")
+        m.wait_logged(f"node-down node={node} ")
 
 
 def report(gw):
@@ -132,7 +131,7 @@ def node_dies(t, c, loads, views, mounts, victim):
         c.wait("started", nodes=[victim])
         back = all_see(views, f"node-{victim}", True)
         for m in mounts:
-            wait_until(lambda m=m: f"node-up node=node-{victim} " in m.log(), 30, "the mount's log says so")
+            m.wait_logged(f"node-up node=node-{victim} ")
         c.wait("started")
         print(f"# all reported it as down after {gone:.2f} s, and as back {back:.2f} s after /health was 200", flush=True)
 
@@ -197,7 +196,7 @@ def late_mount(t, c):
         c.kill9(3)
         m = c.mount("late")
         (m.path / "late").write_text("x")
-        wait_until(lambda: "node-down node=node-3 " in m.log(), SEEN_LIMIT_S, "the mount reports node-3 as down")
+        m.wait_logged("node-down node=node-3 ")
         assert not rows(m)["node-3"]["alive"] and rows(m)["node-3"]["since"].startswith("20"), rows(m)
         (c.dir / "daemon").mkdir()
         eq(subprocess.run([KVFS, c.config_path, c.dir / "daemon"], timeout=30, check=False).returncode, 0)

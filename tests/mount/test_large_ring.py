@@ -14,7 +14,7 @@ from clusters import elastic
 from clusters.costs import TimelessMount, check_costs, costs_of, entered
 from host.users import failure
 from kvctl import kvctl
-from kvtest import Claims, Cluster, eq, metric, need_fuse, requests_sent, soon, wait_feed
+from kvtest import Claims, Cluster, eq, need_fuse, requests_sent, soon, wait_feed
 from platform_marks import CONTAINER, fails_on
 from ports import free_ports
 from clusters.tokens import TokenCluster
@@ -119,7 +119,7 @@ def two_dead(t, c, a, b):
             return requests_sent(a.path) - before
 
         soon(stat_cost, 0)
-        eq(metric((a.path / ".kvfs/metrics").read_text(), "kvfs_feed_live"), 0)
+        eq(a.metric("kvfs_feed_live"), 0)
         c.http("PUT", f"/kv/{files[0]}", b"1", node=3)
         soon(lambda: os.stat(a.path / files[0]).st_size, 1)
     with t.claim("a new mount starts, and reads what a running one reads"), c.mount("new", ["timeout=2"]) as late:

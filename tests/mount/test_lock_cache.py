@@ -9,13 +9,14 @@ import sys
 import pytest
 
 from clusters.costs import PausableMount
-from kvtest import metric, requests_sent, soon, wait_feed, with_steady_feed
+from kvtest import requests_sent, soon, wait_feed, with_steady_feed
 from ports import free_ports
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "explore"))
 import rig  # noqa: E402
 
 N_FILES = 150
+KEEPS = "kvfs_lock_cache_keeps_total"
 MODES = pytest.mark.parametrize("options", [(), ("nocto",), ("writebehind",)], ids=["default", "nocto", "writebehind"])
 
 
@@ -40,10 +41,6 @@ def sizes(mount):
     return {name: os.stat(mount.path / "dir" / name).st_size for name in os.listdir(mount.path / "dir")}
 
 
-def n_keeps(mount):
-    return metric((mount.path / ".kvfs/metrics").read_text(), "kvfs_lock_cache_keeps_total")
-
-
 def check_freshness(cluster, mount, turn, fault=lambda: None, clock=contextlib.nullcontext):
     changed, removed, added = str(2 * turn), str(2 * turn + 1), f"new-{turn}"
     expected = {**sizes(mount), changed: 7, added: 3}
@@ -64,9 +61,9 @@ def check_freshness(cluster, mount, turn, fault=lambda: None, clock=contextlib.n
 def check_fresh_and_kept(cluster, mount, n_followed, first_turn, n_turns):
     """A lock gives up on the feed after 50 ms of the mount's clock, so that stands still until the lock is granted."""
     def n_kept_in_a_turn():
-        before = n_keeps(mount)
+        before = mount.metric(KEEPS)
         check_freshness(cluster, mount, next(turns), clock=mount.clock_stopped)
-        return n_keeps(mount) - before
+        return mount.metric(KEEPS) - before
 
     turns = itertools.count(first_turn)
     assert [with_steady_feed(mount.path, n_followed, n_kept_in_a_turn) for _ in range(n_turns)] == [1] * n_turns
@@ -91,7 +88,7 @@ def test_locks_do_not_wait_for_the_feed_when_little_is_cached(cluster, mount):
     wait_feed(mount.path, cluster.n)
     for _ in range(50):
         lock(mount)
-    assert n_keeps(mount) == 0
+    assert mount.metric(KEEPS) == 0
 
 
 @MODES

@@ -8,9 +8,10 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from failures.outages import error_of
-from kvtest import KVFS, Claims, Cluster, eq, metric, need_root, not_on, wait_until
+from kvtest import KVFS, Claims, Cluster, eq, need_root, not_on, wait_until
 
 LIMIT_S = 30
+GETXATTR_CALLS = 'kvfs_call_seconds_count{call="getxattr"}'
 
 
 def table_entry(mount):
@@ -18,10 +19,6 @@ def table_entry(mount):
     lines = pathlib.Path("/proc/self/mounts").read_text().splitlines()
     fields = next(line.split() for line in lines if f" {mount.path} " in line)
     return fields[0], fields[3].split(",")
-
-
-def getxattr_calls(mount):
-    return metric((mount.path / ".kvfs/metrics").read_text(), 'kvfs_call_seconds_count{call="getxattr"}')
 
 
 def mode(path):
@@ -84,9 +81,9 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
             (d / f"f{i}").write_bytes(b"")
         os.setxattr(d / "f0", "user.a", b"v")
         eq((os.getxattr(d / "f0", "user.a"), error_of(os.getxattr, d / "f0", "user.b")), (b"v", errno.ENODATA))
-        before = getxattr_calls(m)
+        before = m.metric(GETXATTR_CALLS)
         subprocess.run(["ls", "-l", d], check=True, stdout=subprocess.DEVNULL)
-        assert getxattr_calls(m) - before < 10, getxattr_calls(m) - before
+        assert (n_calls := m.metric(GETXATTR_CALLS) - before) < 10, n_calls
         subprocess.run(["setfacl", "--set", "u::rw,u:7:rw,g::-,o::-", top / "noacl/f1"], check=True)
         subprocess.run(["sed", "-i", "s/a/b/", d / "f1"], check=True)
         assert "group::---\nmask::rw-" in subprocess.check_output(["getfacl", "-p", d / "f1"], text=True)

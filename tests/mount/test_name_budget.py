@@ -8,7 +8,7 @@ import pytest
 
 import platforms
 from clusters.costs import listing_cost
-from kvtest import connect, metric, soon, wait_feed, wait_until, with_steady_feed
+from kvtest import connect, soon, wait_feed, wait_until, with_steady_feed
 
 BUDGET, N_FILES = 100, 600
 IN_MODIFY = 2
@@ -36,8 +36,7 @@ def fill(cluster, n_files):
 def scan_until_pruned(mount):
     wait_feed(mount.path, 1)
     assert sum(path.stat().st_size for path in (mount.path / "many").iterdir()) == N_FILES
-    wait_until(lambda: metric((mount.path / ".kvfs/metrics").read_text(), "kvfs_inodes") < BUDGET + 30,
-               30, "the inodes are within the budget")
+    wait_until(lambda: mount.metric("kvfs_inodes") < BUDGET + 30, 30, "the inodes are within the budget")
 
 
 @needs_pruning

@@ -161,7 +161,7 @@ class TestUnfinishedRename:
 
     @staticmethod
     def reconnect(cluster, wire, mount):
-        wait_until(lambda: "move-unfinished" in mount.log(), 60, "the mount gives up")
+        mount.wait_logged("move-unfinished", 60)
         wire.arm(None)
         mount.wait_alive(*cluster.nodes())
         wait_feed(mount.path, cluster.n)

@@ -60,8 +60,7 @@ def minority(t, c):
         m = c.mount(options=["timeout=600"])  # a call that waits for its timeout hangs
         (m.path / "f").write_text("two of three")
         eq((m.path / "f").read_text(), "two of three")
-        wait_until(lambda: f"ring-differs node=node-3 addr=localhost:{BASE + 3} reason=\"{sentence}\"" in m.log(), 30,
-                   "the mount's log")
+        m.wait_logged(f"ring-differs node=node-3 addr=localhost:{BASE + 3} reason=\"{sentence}\"")
         with open(c.dir / "gateway.log", "wb") as log:
             gw = subprocess.Popen([KVNODE, "--config", str(c.config_path), "--gateway", f"localhost:{GATEWAY}"],
                                   stderr=log, cwd=c.dir)
@@ -86,7 +85,7 @@ def minority(t, c):
     with t.claim("once the node has the right cluster.json, the mount's log says so"):
         c.stop(3)
         c.start(3)
-        wait_until(lambda: "ring-agrees node=node-3" in m.log(), 30, "the mount's log")
+        m.wait_logged("ring-agrees node=node-3")
     return m
 
 

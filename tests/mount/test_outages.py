@@ -249,12 +249,8 @@ def test_after_a_revocation_a_guarded_file_fails_until_the_unlock(make_mount, st
     lock, data = opened(stack, m.path / "lock", "wb"), opened(stack, m.path / "data")
     fcntl.flock(lock, fcntl.LOCK_EX)
     data.write(b"new")
-    m.sigstop()
-    try:
-        with open(n.path / "lock") as theirs:
-            fcntl.flock(theirs, fcntl.LOCK_EX)
-    finally:
-        m.sigcont()
+    with m.frozen(), open(n.path / "lock") as theirs:
+        fcntl.flock(theirs, fcntl.LOCK_EX)
     assert error_of(os.fsync, data) == errno.EIO
     assert "cause=lock-revoked" in m.log()
     os.fstat(data.fileno())
@@ -269,12 +265,8 @@ def test_with_write_behind_a_lost_lock_fails_only_its_own_file(make_mount, stack
     locked = opened(stack, m.path / "locked", "wb")
     fcntl.flock(locked, fcntl.LOCK_EX)
     locked.write(b"lost")
-    m.sigstop()
-    try:
-        with open(n.path / "locked") as theirs:
-            fcntl.flock(theirs, fcntl.LOCK_EX)
-    finally:
-        m.sigcont()
+    with m.frozen(), open(n.path / "locked") as theirs:
+        fcntl.flock(theirs, fcntl.LOCK_EX)
     m.wait_alive(1, 2, 3)
     assert error_of(os.fsync, locked) == errno.EIO
     assert "cause=lock-revoked" in m.log()

@@ -65,12 +65,9 @@ def test_a_new_file_goes_only_to_a_new_directory_with_the_same_rights(cluster, m
     job, cleaner = make_mount(NO_WRITEBACK), make_mount()
     os.mkdir(job.path / "d", 0o700)
     f = opened(stack, job.path / "d/result", "wb")
-    job.sigstop()
-    try:
+    with job.frozen():
         os.rmdir(cleaner.path / "d")
         os.mkdir(cleaner.path / "d", mode)
-    finally:
-        job.sigcont()
     soon(lambda: (job.path / "d").stat().st_ino, (cleaner.path / "d").stat().st_ino)
     if mode == 0o700:
         f.write(b"result")
@@ -86,14 +83,11 @@ def test_a_writer_that_has_lost_track_of_its_log_fails_at_write(make_mount, stac
     for name in "log", "deleted":
         (writer.path / name).touch()
     log, deleted = (opened(stack, writer.path / name, "ab") for name in ("log", "deleted"))
-    writer.sigstop()
-    try:
+    with writer.frozen():
         os.unlink(rotator.path / "deleted")
         for i in range(20):
             os.rename(rotator.path / "log", rotator.path / f"log.{i}")
             os.close(os.open(rotator.path / "log", os.O_CREAT | os.O_EXCL))
-    finally:
-        writer.sigcont()
     soon(lambda: [os.fstat(f.fileno()).st_nlink for f in (log, deleted)], [0, 0])
     assert error_of(log.write, b"line") == errno.ESTALE
     assert deleted.write(b"line") == 4  # as on a local disk

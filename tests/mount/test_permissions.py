@@ -11,8 +11,8 @@ import pytest
 import platforms
 from host.users import ALICE, BOB
 from kvctl import kvctl
-from kvtest import (KVFS, Mount, Threads, may_create_namespaces, metric, not_on, requests_sent, soon,
-                    unavailable_on_host, wait_feed)
+from kvtest import (KVFS, Mount, Threads, may_create_namespaces, not_on, requests_sent, soon, unavailable_on_host,
+                    wait_feed)
 
 pytestmark = pytest.mark.root
 USER = platforms.MOUNT_USER
@@ -156,7 +156,7 @@ def test_a_path_walk_asks_for_no_directory(cluster, mount):
     wait_feed(mount.path, cluster.n)
 
     def n_getattrs():
-        return metric((mount.path / ".kvfs/metrics").read_text(), 'kvfs_call_seconds_count{call="getattr"}')
+        return mount.metric('kvfs_call_seconds_count{call="getattr"}')
 
     before = n_getattrs()
     for _ in range(500):

@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, Mount, eq, need_root, wait_until
+from kvtest import Claims, Cluster, Mount, eq, need_root, wait_feed
 
 LIMIT_S = 30
 
@@ -20,7 +20,7 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
     need_root()
     m = Mount(c.config_path, c.dir / "mnt", prefix=["unshare", "--pid", "--kill-child"])
     c.mounts.append(m)
-    wait_until(lambda: "kvfs_feed_live 1" in (m.path / ".kvfs/metrics").read_text(), LIMIT_S, "caching starts")
+    wait_feed(m.path, c.n)
 
     with t.claim("timer signals make no call fail"):
         libc = ctypes.CDLL(None)  # Python's own wrappers may retry after EINTR

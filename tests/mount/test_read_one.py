@@ -9,7 +9,7 @@ from clusters.elastic import throttled
 from features.keys import replicated
 from host.files import append
 from host.users import failure
-from kvtest import Claims, Cluster, KVFS, cost, eq, wait_until
+from kvtest import KVFS, Claims, Cluster, cost, eq, wait_feed, wait_until
 from ports import free_ports
 
 BASE = free_ports()
@@ -33,17 +33,12 @@ def refused_options(t, c):
             eq((r.returncode, message in r.stderr), (1, True), r.stderr)
 
 
-def keeps(mount, name):
-    """Waits until the mount's feed is live, and has it cache the attributes of a file."""
-    wait_until(lambda: "\nkvfs_feed_live 1\n" in (mount.path / ".kvfs/metrics").read_text(), 30, "the feed is live")
-    os.stat(mount.path / name)
-
-
 def cheaper(t, c, plain, one):
     (plain.path / "small").write_bytes(b"x" * 1000)
     for m in (plain, one):
         wait_until((m.path / "small").exists, 30, "it is there")
-        keeps(m, "small")
+        wait_feed(m.path, c.n)
+        os.stat(m.path / "small")
     with t.claim("reading a known file costs fewer requests with read=one than without"):
         cats = [cost(m.path, (m.path / "small").read_bytes, 200) for m in (plain, one)]
         print(f"# requests of a cat: {cats[0]:.1f}, with read=one {cats[1]:.1f}", flush=True)

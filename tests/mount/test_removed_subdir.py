@@ -96,11 +96,11 @@ def test_unflushed_changes_are_dropped_and_reported(cluster, whole, make_mount, 
     for f in files:
         f.write(b"new")
     shutil.rmtree(volume)
-    soon(lambda: "subdir-removed" in mount.log(), True)
+    mount.wait_logged("subdir-removed")
     assert failure(files[-1].write, b"more") == "ESTALE"
     assert all(failure(os.fsync, f) in ("ESTALE", "EIO") for f in files)
     stack.close()
-    soon(lambda: "not_stored" in mount.log(), True)
+    mount.wait_logged("not_stored")
     assert sync(mount) == 32
     mount.stop()
     assert keys(cluster) == []
@@ -108,11 +108,9 @@ def test_unflushed_changes_are_dropped_and_reported(cluster, whole, make_mount, 
 
 def test_a_write_that_arrives_late_gets_the_old_rights(cluster, volume, make_mount):
     mount = make_mount(*OPTIONS)
-    mount.sigstop()
-    soon(lambda: is_frozen(mount.proc.pid), True)
-    shutil.rmtree(volume)
-    cluster.http("PUT", "/kv/volumes/app/late", b"x")
-    mount.sigcont()
+    with mount.frozen():
+        shutil.rmtree(volume)
+        cluster.http("PUT", "/kv/volumes/app/late", b"x")
     soon(lambda: stat.S_IMODE(volume.stat().st_mode), 0o700)
     assert_creates_nothing(mount)
     cluster.http("DELETE", "/kv/volumes/app/late")

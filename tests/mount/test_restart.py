@@ -14,7 +14,7 @@ import pytest
 
 import kvtest
 from kvctl import kvctl
-from kvtest import KVFS, SHORT_TIMEOUT, SHORT_TIMEOUT_S, metric, soon, wait_until
+from kvtest import KVFS, SHORT_TIMEOUT, SHORT_TIMEOUT_S, soon, wait_until
 from failures.outages import await_calls, error_of, opened, outage, proceed, program
 from failures.restarts import LIMIT_S, crash, reload, try_reload, worker_of
 from host.renames import EXCHANGE, renameat2
@@ -102,7 +102,7 @@ def test_clean_files_and_working_directories_continue(cluster, make_mount, stack
     assert stored(cluster, "log") == b"1\n2\n3\n"
     kind = "crashes" if replace_worker is crash else "reloads"
     assert mount.status()["restart"][f"n_{kind}"] == 2
-    assert metric((mount.path / ".kvfs/metrics").read_text(), f"kvfs_{kind}_total") == 2
+    assert mount.metric(f"kvfs_{kind}_total") == 2
     assert mount.stop() == 0
     assert not kvtest.is_mounted(mount.path)
 
@@ -208,7 +208,7 @@ def crash_with_a_typo(mount):
     correct = mount.config_path.read_text()
     mount.config_path.write_text(correct + ",")
     os.kill(worker_of(mount), signal.SIGKILL)
-    wait_until(lambda: "waiting-for-config" in mount.log(), LIMIT_S, "the new worker waits")
+    mount.wait_logged("waiting-for-config", LIMIT_S)
     return correct
 
 

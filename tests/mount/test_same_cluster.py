@@ -33,7 +33,7 @@ def test_nodes_on_empty_disks_are_not_its_cluster(cluster, make_mount, crashes):
     disk = cluster.data_dir(1).rename(cluster.dir / "disk")
     cluster.start(1)
     assert not crashes or restarts.crash(mount)
-    soon(lambda: "belongs to another cluster" in mount.log(), True)
+    mount.wait_logged("belongs to another cluster")
     assert failure(os.listdir, mount.path) == failure((mount.path / "new").mkdir) == "EHOSTDOWN"
     assert cluster.http("GET", "/kv").json()["keys"] == []
     cluster.stop(1)
@@ -62,7 +62,7 @@ def stranger(cluster, stack):
 def test_it_does_not_connect_to_the_listener_of_another_user(cluster, make_mount, stranger):
     mount = make_mount(SHORT_TIMEOUT)
     listener = stranger()
-    soon(lambda: "its port is not known to belong" in mount.log(), True)
+    mount.wait_logged("its port is not known to belong")
     assert failure((mount.path / "secret").mkdir) == "EHOSTDOWN"
     (cluster.dir / "second").mkdir()
     done = subprocess.run([KVFS, cluster.config_path, cluster.dir / "second", "-o", SHORT_TIMEOUT],

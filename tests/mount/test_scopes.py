@@ -136,11 +136,8 @@ with Claims() as t, TokenCluster(store="memory") as c:
         (rw / "stays").write_text("v")
         os.link(everything / "team/stays", everything / "team/goes")
         with open(rw / "goes") as f:
-            writer.sigstop()  # so that it cannot follow the steps of the move
-            try:
+            with writer.frozen():  # so that it cannot follow the steps of the move
                 eq(c.call("admin", "POST", "/kv/gone?move_from=team/goes", b"").status, 201)
-            finally:
-                writer.sigcont()
             os.fchmod(f.fileno(), 0o600)
         soon(lambda: (everything / "gone").stat().st_mode & 0o777, 0o600)
 

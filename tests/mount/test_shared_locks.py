@@ -17,7 +17,7 @@ from fcntl import F_RDLCK, F_UNLCK, F_WRLCK, LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN,
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from failures.outages import error_of
-from kvtest import Claims, Cluster, Threads, connect, cost, eq, is_frozen, soon, wait_until
+from kvtest import Claims, Cluster, Threads, connect, cost, eq, soon, wait_until
 from workloads.lockers import Lockers
 from ports import free_ports
 from clusters.tokens import TokenCluster
@@ -51,7 +51,7 @@ def spawn(mount, name, code):
 
 
 def listed(mount, name, state):
-    locks = json.loads((mount.path / ".kvfs/locks").read_text())["locks"]
+    locks = mount.locks()["locks"]
     return [(x["host"], x["pid"]) for x in locks if (x["path"], x["state"]) == (name, state)]
 
 
@@ -248,7 +248,7 @@ def crowd(m, n):
     for _ in range(1500):
         readers.append(opened(n, "crowd", os.O_RDONLY))
         flock(readers[-1], LOCK_SH)
-    locks = json.loads((m.path / ".kvfs/locks").read_text())["locks"]
+    locks = m.locks()["locks"]
     eq(sorted(x.get("holders", 1) for x in locks if x["path"] == "team/crowd"), [1, 1500])
     for f in readers[1:]:
         f.close()
@@ -294,13 +294,10 @@ def faults(t, c, m, n):
         flock(a, LOCK_EX)
         a.write(b"late")
         journal.write(b"late")
-        brief.sigstop()
-        stack.callback(brief.sigcont)
-        wait_until(lambda: is_frozen(brief.proc.pid), LIMIT_S, "the mount is frozen")
-        flock(b, LOCK_EX)
-        increment(b)
-        b.close()
-        brief.sigcont()
+        with brief.frozen():
+            flock(b, LOCK_EX)
+            increment(b)
+            b.close()
         soon(lambda: error_of(a.write, b"x"), errno.EIO)
         eq([error_of(os.fsync, a), error_of(os.fsync, journal), error_of(os.unlink, brief.path / "journal")],
            [errno.EIO] * 3)
@@ -314,13 +311,10 @@ def faults(t, c, m, n):
         a, data, b = opened(brief, "lost"), opened(brief, "guarded"), opened(n, "lost")
         flock(a, LOCK_EX)
         data.write(b"late")
-        brief.sigstop()
-        stack.callback(brief.sigcont)
-        wait_until(lambda: is_frozen(brief.proc.pid), LIMIT_S, "the mount is frozen")
-        flock(b, LOCK_EX)
-        increment(opened(n, "guarded"))
-        flock(b, LOCK_UN)
-        brief.sigcont()
+        with brief.frozen():
+            flock(b, LOCK_EX)
+            increment(opened(n, "guarded"))
+            flock(b, LOCK_UN)
         soon(lambda: error_of(data.write, b"x"), errno.EIO)
         flock(opened(brief, "lost"), LOCK_EX)
         eq((brief.path / "guarded").read_bytes(), b"1")
@@ -354,7 +348,7 @@ def footprint(t, c):
     for option, lease_ms, warns in (("timeout=4", 15_000, False), ("timeout=600", 1_800_000, False),
                                     ("lock_lease=14", 14_000, True)):
         with t.claim(f"{option} gives a lease of {lease_ms} ms"), c.mount(f"lease{lease_ms}", [option]) as m:
-            eq(json.loads((m.path / ".kvfs/locks").read_text())["lease_ms"], lease_ms)
+            eq(m.locks()["lease_ms"], lease_ms)
             eq("short-lock-lease" in m.log(), warns)
     with t.claim("a cached lock costs no request"), c.mount("cached", ["lock_lease=3600"]) as m, stack:
         f = opened(m, "f")

@@ -38,14 +38,11 @@ with Claims() as t, Cluster(base_port=PORT, fsync="never", args=["--block-lease"
             f.write(STAGED)
         with open(m.path / "read", "rb", buffering=0) as reader:
             with t.claim("while a mount sleeps, a value that was deleted without its having used it is collected"):
-                m.sigstop()
-                try:
+                with m.frozen():
                     for key in ("read", "written", "bystander"):  # so the last lease to end is the bystander's
                         eq(c.http("DELETE", f"/kv/{key}").status, 204)
                     wait_until(lambda: all(metrics(c, "kvnode_blocks_collected_total")), LIMIT_S, "blocks are freed")
                     eq(metrics(c, "kvnode_sleeping_mounts"), [1] * 3)
-                finally:
-                    m.sigcont()
             with t.claim("a version that it had just opened or written is still readable"):
                 assert read_uncached(reader) == read_uncached(written) == OLD
         with t.claim("its unlinked file is still readable, and its overwrite is stored"):

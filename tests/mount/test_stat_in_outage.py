@@ -5,7 +5,7 @@ import pytest
 
 from failures import restarts
 from host.bind_mounts import bound
-from kvtest import Threads, metric, soon, wait_feed
+from kvtest import Threads, soon, wait_feed
 from failures.outages import outage
 from host.users import ALICE, as_file_user, failure
 
@@ -19,10 +19,6 @@ def bind_volume(cluster, mount, stack):
     return stack.enter_context(bound(mount.path / "volume"))
 
 
-def await_empty_cache(mount):
-    soon(lambda: metric((mount.path / ".kvfs/metrics").read_text(), "kvfs_feed_live"), 0)
-
-
 def mode_of(path):
     return stat.S_IMODE(Threads(1, lambda _: path.stat()).join(LIMIT_S)[0].st_mode)
 
@@ -33,7 +29,7 @@ def test_stat_does_not_wait_and_is_current_afterwards(cluster, make_mount, stack
     volume = bind_volume(cluster, mount, stack)
     soon((other.path / "volume").exists, True)
     with outage(cluster):
-        await_empty_cache(mount)
+        soon(lambda: mount.status()["feed_live"], False)
         assert [mode_of(volume) for _ in range(3)] == [0o700] * 3
     (other.path / "volume").chmod(0o750)
     soon(lambda: mode_of(volume), 0o750)

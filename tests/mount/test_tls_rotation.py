@@ -89,6 +89,6 @@ with Claims() as t, SecuredCluster(3, fsync="never", start=False) as c:
         (c.dir / "stale.json").write_text(json.dumps({**c.config, "tls": {"ca_file": "old.pem"}}))
         c.stop(1)
         with Mount(c.dir / "stale.json", c.dir / "stale", ["hard", "timeout=1"]) as stale:
-            soon(lambda: "Connection refused" in stale.log(), True)
+            stale.wait_logged("Connection refused")
             c.start(1)
             wait_until(lambda: re.search("node-down node=node-1 .*is not trusted", stale.log()), 30, "it is logged")

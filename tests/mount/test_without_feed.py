@@ -22,7 +22,7 @@ def mount(make_mount):
 
 
 def n_read(mount):
-    return metric((mount.path / ".kvfs/metrics").read_text(), "kvfs_read_bytes_total")
+    return mount.metric("kvfs_read_bytes_total")
 
 
 @pytest.mark.parametrize("mode", ["ab", "r+b", "wb"], ids=["append", "patch", "overwrite"])

@@ -14,7 +14,7 @@ from kvtest import KVFS, Claims, eq, meanwhile, soon, wait_feed, wait_until, wit
 from clusters.costs import entered
 from clusters.tokens import TokenCluster
 from host.users import failure
-from features.writebehind import barrier, contents, gauge, unstored
+from features.writebehind import barrier, contents, unstored
 
 LIMIT_S = 30
 MIB = 1 << 20
@@ -65,11 +65,11 @@ def barriers():
     with t.claim("the status and the metrics show what is unstored, and its age"):
         for n_keys, n_bytes, age in (
                 [unstored(m)[name] for name in ("n_keys", "n_bytes", "age_ms")],
-                [gauge(m, f"kvfs_unstored_{name}") for name in ("keys", "bytes", "age_seconds")]):
+                [m.metric(f"kvfs_unstored_{name}") for name in ("keys", "bytes", "age_seconds")]):
             assert n_keys >= 2 and n_bytes >= 3 and age >= 0, (n_keys, n_bytes, age)
-        soon(lambda: unstored(m)["age_ms"] > 20 and gauge(m, "kvfs_unstored_age_seconds") > 0.02, True)
+        soon(lambda: unstored(m)["age_ms"] > 20 and m.metric("kvfs_unstored_age_seconds") > 0.02, True)
         barrier(top)
-        eq((unstored(m)["n_keys"], gauge(m, "kvfs_unstored_age_seconds"), stored("d/f")), (0, 0, b"one"))
+        eq((unstored(m)["n_keys"], m.metric("kvfs_unstored_age_seconds"), stored("d/f")), (0, 0, b"one"))
 
     ways = {"fsync of another file": (0, os.fsync), "fdatasync": (0, os.fdatasync),
             "an O_SYNC write": (os.O_SYNC, lambda fd: os.write(fd, b"x")),
@@ -283,7 +283,7 @@ def conflicts():
 
     with t.claim("the status, the metrics and the log name the conflicts"):
         status = unstored(m)
-        eq((status["n_conflicts"], gauge(m, "kvfs_conflicts_total")), (3, 3))
+        eq((status["n_conflicts"], m.metric("kvfs_conflicts_total")), (3, 3))
         eq({entry["key"]: entry.get("copy") for entry in status["conflicts"][1:]},
            {"team/rivals/created": f"team/rivals/{copy_of('created').name}", "team/rivals/bystander": None})
         assert "team/rivals/bystander" in m.log(), m.log()

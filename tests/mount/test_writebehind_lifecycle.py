@@ -94,7 +94,7 @@ def tree_lock():
             wait_until(lambda: is_frozen(sleeper.proc.pid), LIMIT_S, "the mount is frozen")
             with mount("successor") as successor:
                 sleeper.sigcont()
-                soon(lambda: "tree-lock-lost" in sleeper.log(), True)
+                sleeper.wait_logged("tree-lock-lost")
                 eq(failure((sleeper.path / "refused").mkdir), "EROFS")
                 barrier(sleeper.path)
                 eq((stored("sleeper"), successor.stop()), (b"v", 0))
@@ -112,7 +112,7 @@ def endings():
     with t.claim("a shutdown outlasts a failed try to store"), with_change("patient", "timeout=3") as m:
         with outage(c, [1, 2]):
             m.proc.terminate()
-            soon(lambda: "write-behind-stalled" in m.log(), True)
+            m.wait_logged("write-behind-stalled")
         eq((m.proc.wait(LIMIT_S), stored("patient")), (0, b"v"))
 
     with t.claim("after an unmount without the helper, the next mount waits for the changes"), \

@@ -13,7 +13,7 @@ from host.files import append
 from kvctl import kvctl
 from kvtest import KVFS, ROOT, SHORT_TIMEOUT, not_on, soon, wait_feed, wait_until
 from host.users import failure
-from features.writebehind import barrier, contents, gauge, unstored
+from features.writebehind import barrier, contents, unstored
 
 MIB = 1 << 20
 sizes = pytest.mark.parametrize("size", [10, 200_000, 3 * MIB])
@@ -131,7 +131,7 @@ class TestOtherWriters:
 
 def test_reading_a_patched_file_flushes_nothing(mount, here):
     want, rng = bytearray(create(here / "f", 2 * MIB)), random.Random(1)
-    n_batches = gauge(mount, "kvfs_batches_total")
+    n_batches = mount.metric("kvfs_batches_total")
     for i in range(20):
         with open(here / "f", "r+b", buffering=0) as f:
             at, data = rng.randrange(MIB, 2 * MIB), rng.randbytes(rng.randrange(50_000))
@@ -144,12 +144,12 @@ def test_reading_a_patched_file_flushes_nothing(mount, here):
                 want[at:at + len(data)] = data
             os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         assert (here / "f").read_bytes() == want
-    assert gauge(mount, "kvfs_batches_total") == n_batches
+    assert mount.metric("kvfs_batches_total") == n_batches
 
 
 def test_the_kernel_keeps_the_pages_of_a_flushed_file(mount, here):
     def count_reads():
-        return gauge(mount, 'kvfs_call_seconds_count{call="read"}')
+        return mount.metric('kvfs_call_seconds_count{call="read"}')
 
     with open(here / "f", "w+b", buffering=0) as f:
         f.write(os.urandom(2 * MIB))
@@ -180,14 +180,11 @@ class TestExpiredBlocks:
 
     @contextlib.contextmanager
     def cut_off_until_blocks_expire(self, cluster, mount):
-        mount.sigstop()
-        try:
+        with mount.frozen():
             yield
             cluster.stop(1)
             cluster.start(1)
             wait_until(lambda: cluster.metric(1, "kvnode_blocks_collected_total"), 30, "the blocks are collected")
-        finally:
-            mount.sigcont()
 
     def test_a_lost_file_is_reported_and_spares_what_it_was_to_replace(self, cluster, mount, here, there):
         old = {name: create(here / name, 10) for name in ("source", "target")}

@@ -1,8 +1,7 @@
 """standby.py - exclusive mounts that wait for their tree, lose it, or are refused."""
-import contextlib
 import subprocess
 
-from kvtest import KVFS, Mount, is_frozen, is_mounted, wait_until
+from kvtest import KVFS, Mount, is_mounted
 
 LIMIT_S = 60
 
@@ -12,19 +11,9 @@ def stand_by(cluster, name, options, prefix=()):
     mount = Mount(cluster.config_path, cluster.dir / name, [*options, "exclusive=wait"], start=False, prefix=prefix)
     cluster.mounts.append(mount)
     mount.spawn()
-    wait_until(lambda: "waiting-for-tree" in mount.log(), LIMIT_S, f"{name} stands by")
+    mount.wait_logged("waiting-for-tree", LIMIT_S)
     assert not is_mounted(mount.path)
     return mount
-
-
-@contextlib.contextmanager
-def frozen(mount):
-    mount.sigstop()
-    try:
-        wait_until(lambda: is_frozen(mount.proc.pid), LIMIT_S, "the mount is frozen")
-        yield
-    finally:
-        mount.sigcont()
 
 
 def refusal(cluster, options):

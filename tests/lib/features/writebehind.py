@@ -2,7 +2,6 @@
 import os
 
 from host.files import opened
-from kvtest import metric
 
 
 def barrier(directory):
@@ -12,10 +11,6 @@ def barrier(directory):
 
 def unstored(mount):
     return mount.status()["write_behind"]
-
-
-def gauge(mount, name):
-    return metric((mount.path / ".kvfs/metrics").read_text(), name)
 
 
 def contents(root):
