@@ -9,16 +9,13 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
+from features.keys import get
 from kvtest import Claims, Cluster, Threads, eq, meanwhile, mount_metric, soon, wait_feed, wait_until
 from platform_marks import CONTAINER, fails_on
 from host.users import failure
 
 MIB = 1 << 20
 LIMIT_S = 30  # less than the minute after which the kernel drops a name by itself
-
-
-def stored(key):
-    return c.http("GET", f"/kv/{key}").body
 
 
 def first_difference(got, want):
@@ -99,7 +96,7 @@ with Claims() as t, Cluster(fsync="never") as c:
             with mmap.mmap(f.fileno(), 4) as pages:
                 pages[3:] = b"X"
                 eq(os.pread(f.fileno(), 100, 0), b"0abX")
-        eq(stored("tail"), b"0abX")
+        eq(get(c, "tail"), b"0abX")
 
     with t.claim("an unlock stores the holder's mapped pages, also those of another file"):
         for lock, counter in (fcntl.flock, "lock"), (fcntl.lockf, "lock"), (fcntl.flock, "counter"):
@@ -113,7 +110,7 @@ with Claims() as t, Cluster(fsync="never") as c:
                     lock(locks[i % 2], fcntl.LOCK_EX)
                     pages[i % 2][0] += 1
                     lock(locks[i % 2], fcntl.LOCK_UN)
-                eq(stored(counter)[0], 20, f"{lock.__name__}, {counter}")
+                eq(get(c, counter)[0], 20, f"{lock.__name__}, {counter}")
 
     with t.claim("a steady stream of appends of whole MiBs is written back, each append whole"):
         frame = mmap.mmap(-1, 2 * MIB)  # aligned, so that no short request marks the end of a write
@@ -150,7 +147,7 @@ with Claims() as t, Cluster(fsync="never") as c:
             files = [stack.enter_context(open(n / f"many{i}", "rb")) for i in range(80)]
             fetched = sum(c.metric(i, "kvnode_block_bytes_served_total") for i in c.nodes()) - before
             assert MIB < fetched < 60 * MIB, fetched
-            eq(files[-1].read() == stored("many0"), True)
+            eq(files[-1].read() == get(c, "many0"), True)
 
     with t.claim("kvfs_dirty_bytes counts what was written, not the size of the file"):
         idle = c.mount("idle", ["writeback=3600"]).path

@@ -11,10 +11,9 @@ import pytest
 import kvtest
 import platforms
 from failures import restarts
-import rig
+from features.late_feed import late_mount
 from host.bind_mounts import SHIFT, bound
 from failures.outages import error_of, opened
-from ports import free_ports
 from host.users import ALICE, BOB, acting_as, failure
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(platforms.KERNEL < (6, 12), reason="needs Linux 6.12")]
@@ -42,9 +41,7 @@ def mapped(mount, stack):
 @pytest.fixture
 def late(cluster, stack):
     """An ID-mapped mount whose kernel hears late of the changes that other mounts make."""
-    proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
-    made = stack.enter_context(kvtest.Mount(proxy.config_path, cluster.dir / "late", OPTIONS))
-    kvtest.wait_feed(made.path, cluster.n)
+    made = late_mount(cluster, stack, *OPTIONS)
     return stack.enter_context(bound(made.path, id_mapped=True))
 
 

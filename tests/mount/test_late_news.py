@@ -17,6 +17,7 @@ import unittest.mock
 sys.dont_write_bytecode = True
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ("lib", "explore")]
 import platforms  # noqa: E402
+from features.late_feed import await_reports
 from host.files import append
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, soon, wait_feed  # noqa: E402
@@ -67,19 +68,11 @@ def stalled(m, for_ms, call):
     return caller.join()[0]
 
 
-def await_feed(m, n):
-    """A cached size changes only by the feed, which reports in order."""
-    append(n / "sentinel", b"x")
-    (m / "sentinel").stat()
-    append(n / "sentinel", b"x")
-    soon(lambda: (m / "sentinel").stat().st_size, (n / "sentinel").stat().st_size)
-
-
 def stale_names(claim, m, n):
     with claim("truncate by a name that another mount has just rotated leaves the old file alone"):
         (m / "journal").write_bytes(b"old lines")
         os.setxattr(m / "journal", "user.long", bytes(2000))  # not cached, so the kernel's own GETXATTR finds the move
-        await_feed(m, n)
+        await_reports(c, m.parent, f"{m.name}/sentinel")
         (m / "journal").stat()
         (n / "journal").rename(n / "journal.1")
         (n / "journal").write_bytes(b"new lines")
@@ -88,7 +81,7 @@ def stale_names(claim, m, n):
 
     with claim("utime by a replaced name does not go to an unfinished overwrite of the old file"):
         (n / "report").write_bytes(b"old")
-        await_feed(m, n)
+        await_reports(c, m.parent, f"{m.name}/sentinel")
         with open(m / "report", "wb"):
             replace(n / "report", b"new")
             os.utime(m / "report", ns=(1, 1))
@@ -100,7 +93,7 @@ def stale_names(claim, m, n):
             (n / "before").rename(n / "after")
             with open(m / "after", "r+b", buffering=0) as writer:
                 for digit in b"1", b"2", b"3":
-                    await_feed(m, n)
+                    await_reports(c, m.parent, f"{m.name}/sentinel")
                     os.pwrite(writer.fileno(), digit, 0)
                     os.fsync(writer.fileno())
                     soon(lambda: os.pread(reader.fileno(), 1, 0), digit)
@@ -115,7 +108,7 @@ def stale_names(claim, m, n):
         (n / "unread").mkdir()
         (n / "unread/file").write_bytes(b"")
         (n / "unread/other").write_bytes(b"")
-        await_feed(m, n)
+        await_reports(c, m.parent, f"{m.name}/sentinel")
         fd = os.open(m / "unread", os.O_RDONLY)
         with os.scandir(fd) as entries:
             (n / "unread").rename(n / "read")

@@ -1,18 +1,13 @@
 """A mount's one listing cache, which with nocto is the key cache, saves requests and hides no change."""
 import errno
 import os
-import pathlib
-import sys
 
 import pytest
 
 from clusters.costs import listing_cost
+from features.late_feed import await_reports, late_mount
 from host.files import fails
-from kvtest import Mount, connect, requests_sent, soon, wait_feed, with_steady_feed
-from ports import free_ports
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "explore"))
-import rig  # noqa: E402
+from kvtest import connect, requests_sent, with_steady_feed
 
 MODES = pytest.mark.parametrize("mode", ["rw", "nocto", "writebehind"])
 
@@ -20,17 +15,6 @@ MODES = pytest.mark.parametrize("mode", ["rw", "nocto", "writebehind"])
 @pytest.fixture
 def cluster(make_cluster):
     return make_cluster(n=1, rf=1, store="memory")
-
-
-@pytest.fixture
-def make_late_mount(cluster, stack):
-    def make(mode):
-        proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
-        mount = stack.enter_context(Mount(proxy.config_path, cluster.dir / "late", [mode]))
-        wait_feed(mount.path, 1)
-        return mount
-
-    return make
 
 
 def change(cluster, method, *keys):
@@ -44,30 +28,22 @@ def names(directory):
     return sorted(os.listdir(directory))
 
 
-def await_reports(cluster, mount):
-    """A cached size changes only by the feed, which reports in order."""
-    sentinel = mount.path / "sentinel"
-    size = sentinel.stat().st_size + 1
-    assert cluster.http("PUT", "/kv/sentinel", b"x" * size).status < 300
-    soon(lambda: sentinel.stat().st_size, size)
-
-
 @MODES
 def test_subdirectories_without_markers_are_cached_until_their_last_key_goes(cluster, make_mount, mode):
-    change(cluster, "PUT", "sentinel", "top/deep/a/b/1", "top/deep/a/b/2", "top/flat/1")
+    change(cluster, "PUT", "top/deep/a/b/1", "top/deep/a/b/2", "top/flat/1")
     mount = make_mount(mode)
     top = mount.path / "top"
     for removed, left in ("deep/a/b/1", ["deep", "flat"]), ("deep/a/b/2", ["flat"]):
         assert with_steady_feed(mount.path, 1, lambda: listing_cost(mount.path, top, 20)) < 1
         change(cluster, "DELETE", f"top/{removed}")
-        await_reports(cluster, mount)
+        await_reports(cluster, mount.path)
         assert names(top) == left
 
 
 @MODES
-def test_a_subdirectory_without_a_marker_goes_at_once_with_the_mounts_own_move(cluster, make_late_mount, mode):
+def test_a_subdirectory_without_a_marker_goes_at_once_with_the_mounts_own_move(cluster, stack, mode):
     change(cluster, "PUT", "top/old/a/1", "top/other")
-    top = make_late_mount(mode).path / "top"
+    top = late_mount(cluster, stack, mode).path / "top"
     assert names(top) == ["old", "other"]
     (top / "old").rename(top / "new")
     assert names(top) == ["new", "other"]
@@ -101,22 +77,22 @@ def test_a_lookup_of_a_linked_file_leaves_its_listing_cached(cluster, make_mount
 
 
 @MODES
-def test_a_listing_keeps_a_name_that_was_read_before_its_report(cluster, make_late_mount, mode):
-    change(cluster, "PUT", "sentinel", *(f"many/{i:05}" for i in range(2500)))
-    mount = make_late_mount(mode)
+def test_a_listing_keeps_a_name_that_was_read_before_its_report(cluster, stack, mode):
+    change(cluster, "PUT", *(f"many/{i:05}" for i in range(2500)))
+    mount = late_mount(cluster, stack, mode)
     many = mount.path / "many"
     with os.scandir(many) as reader:
         next(reader)
         change(cluster, "PUT", "many/00000-theirs")
         assert (many / "00000-theirs").read_text() == "x"
-        await_reports(cluster, mount)
+        await_reports(cluster, mount.path)
         list(reader)
     assert "00000-theirs" in names(many)
 
 
 @pytest.mark.parametrize("mode", ["rw", "nocto"])
-def test_a_listing_shows_the_name_that_rmdir_has_found(cluster, make_late_mount, mode):
-    directory = make_late_mount(mode).path / "dir"
+def test_a_listing_shows_the_name_that_rmdir_has_found(cluster, stack, mode):
+    directory = late_mount(cluster, stack, mode).path / "dir"
     directory.mkdir()
     assert names(directory) == []
     change(cluster, "PUT", "dir/new")

@@ -3,17 +3,13 @@ import contextlib
 import fcntl
 import itertools
 import os
-import pathlib
-import sys
 
 import pytest
 
+import rig
 from clusters.costs import PausableMount
 from kvtest import requests_sent, soon, wait_feed, with_steady_feed
 from ports import free_ports
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "explore"))
-import rig  # noqa: E402
 
 N_FILES = 150
 KEEPS = "kvfs_lock_cache_keeps_total"

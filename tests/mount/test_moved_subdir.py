@@ -3,13 +3,12 @@ import os
 
 import pytest
 
-import rig
 from clusters.tokens import TokenCluster
 from failures import restarts
 from failures.outages import opened
+from features.late_feed import late_mount
 from host.users import failure
-from kvtest import Mount, meanwhile, soon, wait_feed
-from ports import free_ports
+from kvtest import meanwhile, soon
 
 OPTIONS = "subdir=org/team", "timeout=30"
 RENAMES = {"itself": ("org/team", "org/team-2026", "org/team-2026"), "parent": ("org", "firm", "firm/team")}
@@ -82,9 +81,7 @@ def test_no_listing_misses_a_file_while_the_directory_moves(cluster, whole, make
 
 def test_a_new_file_goes_along_before_the_feed_reports_the_move(cluster, whole, stack):
     plant(cluster, whole)
-    proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
-    mount = stack.enter_context(Mount(proxy.config_path, cluster.dir / "late", OPTIONS))
-    wait_feed(mount.path, cluster.n)
+    mount = late_mount(cluster, stack, *OPTIONS)
     assert files_in(mount.path) == FILES
     (whole / "org/team").rename(whole / "org/moved")
     (mount.path / "dir/new").write_text("new")

@@ -1,16 +1,11 @@
 """test_moving_open_files.py - a directory is renamed while a mount has it, or files in it, open."""
 import os
-import pathlib
-import sys
 
 import pytest
 
+import rig
 from failures.outages import opened, outage
-from kvtest import Mount, wait_feed
-from ports import free_ports
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "explore"))
-import rig  # noqa: E402
+from features.late_feed import late_mount
 
 N_FILES = 100
 
@@ -28,14 +23,8 @@ def test_open_files_keep_their_names(mount, stack):
 @pytest.fixture
 def mount_late(cluster, stack, monkeypatch):
     """mount_late() returns a mount whose change feed is late."""
-    def make():
-        proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
-        made = stack.enter_context(Mount(proxy.config_path, cluster.dir / "late"))
-        wait_feed(made.path, cluster.n)
-        return made
-
     monkeypatch.setattr(rig, "FEED_DELAY_S", 0.6)
-    return make
+    return lambda: late_mount(cluster, stack)
 
 
 def test_one_refusal_corrects_a_file_and_its_directory(mount, mount_late, stack):

@@ -5,11 +5,8 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from features.keys import get
 from kvtest import Claims, Cluster, eq
-
-
-def stored(key):
-    return c.http("GET", f"/kv/{key}").body
 
 
 def opened(path, flags):
@@ -26,28 +23,28 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
             with t.claim(f"{name}: each {kind} is stored when it returns"), opened(mnt / key, flag | append) as f:
                 for n in range(1, 11):
                     f.write(b"x")
-                    eq(stored(key), b"x" * n)
+                    eq(get(c, key), b"x" * n)
 
         with t.claim(f"{name}: copy_file_range, fallocate and ftruncate are stored when they return"):
             with opened(mnt / name, flag) as f, open(mnt / "source", "rb") as source:
                 os.copy_file_range(source.fileno(), f.fileno(), 4)
-                eq(stored(name), b"copy")
+                eq(get(c, name), b"copy")
                 os.posix_fallocate(f.fileno(), 0, 5)
-                eq(stored(name), b"copy\0")
+                eq(get(c, name), b"copy\0")
                 f.truncate(2)
-                eq(stored(name), b"co")
+                eq(get(c, name), b"co")
 
     with t.claim("RWF_DSYNC stores one append, and later ones stay buffered"), opened(plain / "one", os.O_APPEND) as f:
         os.pwritev(f.fileno(), [b"a"], 0, os.RWF_DSYNC)
         f.write(b"b")
-        eq(stored("one"), b"a")
+        eq(get(c, "one"), b"a")
 
     with t.claim("after fcntl clears O_APPEND, writes go to their offset"):
         (plain / "cleared").write_bytes(b"AAAA")
         with opened(plain / "cleared", os.O_APPEND) as f:
             fcntl.fcntl(f, fcntl.F_SETFL, 0)
             os.pwrite(f.fileno(), b"b", 0)
-        eq((stored("cleared"), (plain / "cleared").read_bytes()), (b"bAAA", b"bAAA"))
+        eq((get(c, "cleared"), (plain / "cleared").read_bytes()), (b"bAAA", b"bAAA"))
 
     with t.claim("after fcntl sets O_APPEND, another client's append is not overwritten"):
         (plain / "set").write_bytes(b"A")
@@ -55,7 +52,7 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
             fcntl.fcntl(f, fcntl.F_SETFL, os.O_APPEND)
             f.write(b"c")
             c.http("POST", "/kv/set?append", b"b")
-        eq((stored("set"), (plain / "set").read_bytes()), (b"Abc", b"Abc"))
+        eq((get(c, "set"), (plain / "set").read_bytes()), (b"Abc", b"Abc"))
 
     with t.claim("after fcntl sets O_APPEND, an append to a file that has grown is not read at its old end"):
         page = os.sysconf("SC_PAGESIZE")

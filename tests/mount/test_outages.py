@@ -11,6 +11,7 @@ import time
 import pytest
 
 import platforms
+from features.keys import get
 from kvtest import KVFS, Mount, not_on, soon, wait_feed, wait_until
 from failures.outages import await_calls, error_of, opened, outage, proceed, program
 from failures.tripwire import Tripwire
@@ -21,10 +22,6 @@ TIMEOUT = "timeout=1"
 LEASE = "lock_lease=3"
 PAST_THE_LEASE_MS = 3500
 PAGE = mmap.PAGESIZE
-
-
-def stored(cluster, key):
-    return cluster.http("GET", f"/kv/{key}").body
 
 
 def await_overdue_lease(locked):
@@ -51,7 +48,7 @@ def test_hard_calls_wait_past_the_lease_and_take_effect_once(cluster, make_mount
         proceed(*programs)
         await_calls(m, len(programs), PAST_THE_LEASE_MS)
     assert [p.wait(LIMIT_S) for p in programs] == [0] * len(programs)
-    assert [stored(cluster, key) for key in ("append/f", "guarded/f", "rename/new")] == [b"old+", b"new", b"old"]
+    assert [get(cluster, key) for key in ("append/f", "guarded/f", "rename/new")] == [b"old+", b"new", b"old"]
 
 
 def test_a_hard_call_fails_at_its_limit(cluster, make_mount):
@@ -107,7 +104,7 @@ def test_mapped_pages_survive_an_overdue_lease_and_a_failed_unlock(cluster, make
         await_overdue_lease(f)
         assert error_of(memory.flush) == errno.EHOSTDOWN
         assert error_of(fcntl.flock, f, fcntl.LOCK_UN) == errno.EHOSTDOWN
-    soon(lambda: stored(cluster, "f")[:4], b"kept")
+    soon(lambda: get(cluster, "f")[:4], b"kept")
     os.fstat(f.fileno())  # drops pages that the mount has refused
     assert memory[:4] == b"kept"
 
@@ -153,7 +150,7 @@ def test_a_failed_unlock_discards_no_data_of_another_lock(cluster, make_mount, s
     with outage(cluster):
         lasting.write(b"kept")
         assert error_of(fcntl.lockf, brief, fcntl.LOCK_UN) == errno.EHOSTDOWN
-    soon(lambda: stored(cluster, "lasting"), b"kept")
+    soon(lambda: get(cluster, "lasting"), b"kept")
     fcntl.lockf(brief, fcntl.LOCK_EX)
     assert m.status()["files"]["n_discards"] == 0
 
@@ -193,7 +190,7 @@ def test_a_shell_that_overwrites_in_an_outage_loses_nothing(cluster, make_mount,
         soon(lambda: m.status()["files"]["n_queued"], len(shells) - platforms.BLIND)
     soon(lambda: m.status()["files"]["n_queued"], 0)
     want = dict.fromkeys([*scripts, "link"], b"new\n") | {"empty": b""}
-    assert {name: stored(cluster, name) for name in want} == want
+    assert {name: get(cluster, name) for name in want} == want
     assert m.status()["files"]["n_discards"] == 0
 
 
@@ -208,7 +205,7 @@ def test_an_overwrite_that_is_killed_in_a_write_leaves_the_old_contents(cluster,
         writer.kill()
         assert writer.wait(LIMIT_S) == -signal.SIGKILL
     soon(lambda: m.status()["files"]["n_dirty"], 0)
-    assert (stored(cluster, "f"), (m.path / "f").read_bytes()) == (b"old", b"old")
+    assert (get(cluster, "f"), (m.path / "f").read_bytes()) == (b"old", b"old")
     assert "overwrite-failed" in m.log()
 
 
@@ -223,7 +220,7 @@ def test_the_later_of_two_overwrites_in_an_outage_wins(cluster, make_mount, stac
         second.write(b"second")
         assert error_of(second.close) == errno.EHOSTDOWN
     soon(lambda: m.status()["files"]["n_dirty"], 0)
-    assert stored(cluster, "f") == b"second"
+    assert get(cluster, "f") == b"second"
 
 
 def test_a_write_that_is_refused_after_a_failed_close_leaves_the_old_contents(cluster, make_mount, stack):
@@ -240,7 +237,7 @@ def test_a_write_that_is_refused_after_a_failed_close_leaves_the_old_contents(cl
     soon(lambda: m.status()["files"]["n_dirty"], 0)
     assert "cause=overwrite-failed" in m.log()
     cluster.start()
-    assert stored(cluster, "team/f") == b"old"
+    assert get(cluster, "team/f") == b"old"
 
 
 def test_after_a_revocation_a_guarded_file_fails_until_the_unlock(make_mount, stack):
@@ -279,7 +276,7 @@ def test_sigterm_stores_mapped_pages(cluster, mount, stack):
     (mount.path / "f").write_bytes(bytes(PAGE))
     program(stack, mount, "f = open('f', 'r+b'); memory = mmap.mmap(f.fileno(), 0); memory[:4] = b'kept'", "")
     assert mount.stop() == 0
-    assert stored(cluster, "f")[:4] == b"kept"
+    assert get(cluster, "f")[:4] == b"kept"
 
 
 def test_a_hard_mount_stores_what_is_left_after_its_unmount(cluster, make_mount):
@@ -291,4 +288,4 @@ def test_a_hard_mount_stores_what_is_left_after_its_unmount(cluster, make_mount)
         with pytest.raises(subprocess.TimeoutExpired):
             m.proc.wait(4)  # any other mount gives up after two timeouts
     assert m.proc.wait(LIMIT_S) == 0
-    assert stored(cluster, "f") == b"kept"
+    assert get(cluster, "f") == b"kept"

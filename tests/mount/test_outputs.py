@@ -7,16 +7,13 @@ import subprocess
 
 import pytest
 
+from features.keys import get
 from kvtest import KVFS, Mount, soon, wait_until
 from failures.outages import error_of, opened, program
 from failures.restarts import LIMIT_S, crash
 from failures.tripwire import Tripwire
 
 NO_WRITEBACK = "writeback=3600"
-
-
-def stored(cluster, key):
-    return cluster.http("GET", f"/kv/{key}").body
 
 
 def sync(mount):
@@ -27,15 +24,15 @@ def test_an_overwrite_that_stays_open_is_published(cluster, mount, stack):
     (mount.path / "log").write_text("yesterday")
     log = opened(stack, mount.path / "log", "wb")
     log.write(b"today")
-    wait_until(lambda: stored(cluster, "log") == b"today", LIMIT_S, "the overwrite is published")
+    wait_until(lambda: get(cluster, "log") == b"today", LIMIT_S, "the overwrite is published")
     log.write(b" and later")
-    soon(lambda: stored(cluster, "log"), b"today and later")
+    soon(lambda: get(cluster, "log"), b"today and later")
 
 
 def test_sync_publishes_an_overwrite(cluster, mount, stack):
     (mount.path / "f").write_text("old")
     program(stack, mount, "f = open('f', 'wb', 0); f.write(b'new')", "f.close()")
-    assert (sync(mount), stored(cluster, "f")) == ("", b"new")
+    assert (sync(mount), get(cluster, "f")) == ("", b"new")
 
 
 def test_sync_names_an_overwrite_that_lacks_a_write(cluster, mount, stack):
@@ -43,7 +40,7 @@ def test_sync_names_an_overwrite_that_lacks_a_write(cluster, mount, stack):
     program(stack, mount, "import os; f = open('f', 'wb', 0); f.write(b'new')\n"
                           "try: os.pwrite(f.fileno(), b'x', 1 << 50)\nexcept OSError: pass", "os._exit(0)")
     assert sync(mount).endswith("unfinished overwrites were not flushed (1): f\n")
-    assert stored(cluster, "f") == b"old"
+    assert get(cluster, "f") == b"old"
 
 
 @pytest.mark.parametrize("awaits_feed", [False, True])
@@ -72,7 +69,7 @@ def test_a_new_file_goes_only_to_a_new_directory_with_the_same_rights(cluster, m
     if mode == 0o700:
         f.write(b"result")
         f.close()
-        assert stored(cluster, "d/result") == b"result"
+        assert get(cluster, "d/result") == b"result"
     else:
         assert error_of(f.write, b"result") == errno.ESTALE
         assert os.listdir(cleaner.path / "d") == []
@@ -121,7 +118,7 @@ def test_a_lock_does_not_publish_an_overwrite_behind_a_queued_close(cluster, sta
         f = opened(stack, m.path / "f", "wb")
         fcntl.flock(lock, fcntl.LOCK_EX)
         assert os.fstat(f.fileno()).st_size == 0
-    soon(lambda: stored(cluster, "f"), b"queued contents")
+    soon(lambda: get(cluster, "f"), b"queued contents")
     f.write(b"new")
     f.close()
-    assert stored(cluster, "f") == b"new"
+    assert get(cluster, "f") == b"new"

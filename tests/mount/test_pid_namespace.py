@@ -7,13 +7,10 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from features.keys import get
 from kvtest import Claims, Cluster, Mount, eq, need_root, wait_feed
 
 LIMIT_S = 30
-
-
-def stored(key):
-    return c.http("GET", f"/kv/{key}").body
 
 
 with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
@@ -35,19 +32,19 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
         with subprocess.Popen(["sh", "-xc", "{ read x; printf new; } > f"], cwd=m.path,
                               stdin=subprocess.PIPE, stderr=subprocess.PIPE) as shell:
             shell.stderr.readline()  # the trace of `read`
-            eq(stored("f"), b"")
+            eq(get(c, "f"), b"")
             shell.communicate(timeout=LIMIT_S)
-        eq(stored("f"), b"new")
+        eq(get(c, "f"), b"new")
 
     with t.claim("a redirection without output, and a new empty file, are stored on return"):
         subprocess.run(["sh", "-c", ": > f"], cwd=m.path, check=True)
         (m.path / "empty").write_bytes(b"")
-        eq((stored("f"), stored("empty")), (b"", b""))
+        eq((get(c, "f"), get(c, "empty")), (b"", b""))
 
     with t.claim("a file that is truncated and closed once is stored on return"):
         (m.path / "f").write_bytes(b"old")
         (m.path / "f").write_bytes(b"")
-        eq(stored("f"), b"")
+        eq(get(c, "f"), b"")
 
     with t.claim("sendfile copies all of a file that another client has just extended"):
         c.http("PUT", "/kv/log", b"x")

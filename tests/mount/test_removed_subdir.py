@@ -8,17 +8,18 @@ import subprocess
 import pytest
 
 from failures import restarts
-import rig
-from kvtest import KVFS, Mount, is_frozen, soon, wait_feed
+from features.late_feed import late_mount
+from features.offsite import keys_of
+from kvtest import KVFS, is_frozen, soon, wait_feed
 from failures.outages import opened
-from ports import free_ports
 from host.users import failure
 
+PREFIX = "volumes/app/"
 OPTIONS = "subdir=volumes/app", "timeout=30"
 REMOVALS = {"rm": lambda cluster, volume: shutil.rmtree(volume),
             "mv": lambda cluster, volume: volume.rename(volume.with_name("moved")),
             "mv-parent": lambda cluster, volume: volume.parent.rename(volume.parent.with_name("moved")),
-            "http": lambda cluster, volume: [cluster.http("DELETE", f"/kv/{key}") for key in keys(cluster)]}
+            "http": lambda cluster, volume: [cluster.http("DELETE", f"/kv/{key}") for key in keys_of(cluster, PREFIX)]}
 
 
 @pytest.fixture
@@ -32,10 +33,6 @@ def volume(whole):
     (made / "dir").mkdir()
     (made / "file").write_text("old")
     return made
-
-
-def keys(cluster):
-    return [entry["key"] for entry in cluster.http("GET", "/kv?prefix=volumes/app/").json()["keys"]]
 
 
 def sync(mount):
@@ -65,7 +62,7 @@ def test_the_directory_stays_removed_and_its_successor_untouched(cluster, volume
     REMOVALS[removal](cluster, volume)
     await_removal(mount)
     assert_creates_nothing(mount)
-    assert keys(cluster) == []
+    assert keys_of(cluster, PREFIX) == []
 
     soon(volume.exists, False)
     volume.mkdir(0o750, parents=True)
@@ -76,13 +73,11 @@ def test_the_directory_stays_removed_and_its_successor_untouched(cluster, volume
 
 
 def test_a_call_finds_out_before_the_feed_does(cluster, volume, stack):
-    proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
-    mount = stack.enter_context(Mount(proxy.config_path, cluster.dir / "late", OPTIONS))
-    wait_feed(mount.path, cluster.n)
+    mount = late_mount(cluster, stack, *OPTIONS)
     assert (mount.path / "file").read_text() == "old"
     shutil.rmtree(volume)
     assert_creates_nothing(mount)
-    assert keys(cluster) == []
+    assert keys_of(cluster, PREFIX) == []
 
 
 @pytest.mark.parametrize("mode", ["rw", "writebehind"])
@@ -103,7 +98,7 @@ def test_unflushed_changes_are_dropped_and_reported(cluster, whole, make_mount, 
     mount.wait_logged("not_stored")
     assert sync(mount) == 32
     mount.stop()
-    assert keys(cluster) == []
+    assert keys_of(cluster, PREFIX) == []
 
 
 def test_a_write_that_arrives_late_gets_the_old_rights(cluster, volume, make_mount):
@@ -144,7 +139,7 @@ def test_a_new_worker_detects_a_replacement_that_the_dead_one_has_missed(cluster
     finally:
         assert restarts.crash(mount)
     assert_creates_nothing(mount)
-    assert keys(cluster) == ["volumes/app/"]
+    assert keys_of(cluster, PREFIX) == ["volumes/app/"]
 
 
 @pytest.mark.parametrize("made_by", ["mkdir", "http", "chmod"])
@@ -164,7 +159,7 @@ def test_a_directory_outlives_the_key_of_its_marker_until_it_is_empty(cluster, w
     REMOVALS["http"](cluster, None)
     await_removal(mount)
     assert_creates_nothing(mount)
-    assert keys(cluster) == []
+    assert keys_of(cluster, PREFIX) == []
 
 
 def test_a_directory_without_a_marker_never_looks_empty_and_comes_back(cluster, make_mount):
@@ -174,4 +169,4 @@ def test_a_directory_without_a_marker_never_looks_empty_and_comes_back(cluster, 
     soon(lambda: failure(os.listdir, mount.path), "ESTALE")
     assert restarts.reload(mount) and restarts.crash(mount)
     (mount.path / "new").write_text("x")
-    assert keys(cluster) == ["volumes/app/new"]
+    assert keys_of(cluster, PREFIX) == ["volumes/app/new"]

@@ -13,6 +13,7 @@ import subprocess
 import pytest
 
 import kvtest
+from features.keys import get
 from kvctl import kvctl
 from kvtest import KVFS, SHORT_TIMEOUT, SHORT_TIMEOUT_S, soon, wait_until
 from failures.outages import await_calls, error_of, opened, outage, proceed, program
@@ -47,10 +48,6 @@ def mount(make_mount):
     made = make_mount("restart", NO_WRITEBACK)
     made.status()
     return made
-
-
-def stored(cluster, key):
-    return cluster.http("GET", f"/kv/{key}").body
 
 
 def uncached_read(f):
@@ -99,7 +96,7 @@ def test_clean_files_and_working_directories_continue(cluster, make_mount, stack
     assert (mount.path / "alias").read_bytes() == b"two"
     log.write(b"3\n")
     os.fsync(log.fileno())
-    assert stored(cluster, "log") == b"1\n2\n3\n"
+    assert get(cluster, "log") == b"1\n2\n3\n"
     kind = "crashes" if replace_worker is crash else "reloads"
     assert mount.status()["restart"][f"n_{kind}"] == 2
     assert mount.metric(f"kvfs_{kind}_total") == 2
@@ -178,7 +175,7 @@ def test_an_exchange_in_a_crash_succeeds_and_happens_once(cluster, mount, stack)
     def exchange(*_):
         renameat2(mount.path / "a", mount.path / "b", EXCHANGE)
         at_a.append(b"b" if at_a[-1] == b"a" else b"a")
-        assert (mount.path / "a").read_bytes() == stored(cluster, "a") == at_a[-1]
+        assert (mount.path / "a").read_bytes() == get(cluster, "a") == at_a[-1]
         assert [uncached_read(f) for f in readers] == [b"a", b"b"]
 
     at_a = [b"a"]
@@ -276,7 +273,7 @@ def test_a_page_whose_write_back_a_crash_has_cut_short_is_reported_lost(cluster,
         assert crash(mount)
     assert int(writer.stdout.readline()) == errno.EIO
     again = opened(stack, mount.path / "f")
-    assert again.read() == stored(cluster, "f") == bytes(PAGE)
+    assert again.read() == get(cluster, "f") == bytes(PAGE)
     assert error_of(os.fsync, again.fileno()) == errno.EIO
     assert mount.log().count("not_stored key=f ") == 1
 
@@ -302,13 +299,13 @@ def test_the_holder_of_a_lost_lock_changes_nothing(cluster, make_mount, stack):
     pages[0] = 1
     assert crash(mount)
     assert error_of(db.write, b"x") == error_of(journal.write, b"x") == error_of(pages.flush) == errno.EIO
-    assert {stored(cluster, name) for name in ("db", "journal", "mapped")} == {bytes(PAGE)}
+    assert {get(cluster, name) for name in ("db", "journal", "mapped")} == {bytes(PAGE)}
     db.close()
     again = opened(stack, mount.path / "db")
     fcntl.lockf(again, fcntl.LOCK_EX | fcntl.LOCK_NB)  # a conflict would mean that a live process has the lock
     again.write(b"y")
     again.close()
-    assert stored(cluster, "db")[:1] == b"y"
+    assert get(cluster, "db")[:1] == b"y"
 
 
 @either_way
@@ -372,7 +369,7 @@ def test_the_worker_stores_its_data_if_the_supervisor_is_killed(cluster, mount, 
     kvtest.not_on("container", "the supervisor's death ends its pid namespace")
     opened(stack, mount.path / "f", "wb").write(b"dirty")
     mount.proc.kill()
-    soon(lambda: stored(cluster, "f"), b"dirty")
+    soon(lambda: get(cluster, "f"), b"dirty")
 
 
 # --- reloads ---
@@ -389,7 +386,7 @@ def test_a_reload_hands_over_locks_dirty_data_and_mappings(cluster, make_mount, 
     proceed(holder)
     assert holder.stdout.readline() == b"\n"
     assert not is_locked(other.path / "f")
-    assert stored(cluster, "f") == b"ab" + bytes(2 * PAGE - 3) + b"\1"
+    assert get(cluster, "f") == b"ab" + bytes(2 * PAGE - 3) + b"\1"
 
 
 @pytest.mark.parametrize("data, options", [(b"", ()), (LARGE * 2, ()), (b"small", ("writebehind",))],
@@ -407,7 +404,7 @@ def test_a_file_without_a_name_can_be_linked_after_a_reload(cluster, make_mount,
     assert os.listdir(mount.path) == []
     subprocess.run(["ln", "-L", "/proc/self/fd/0", mount.path / "f"], stdin=f, check=True)
     os.fsync(f.fileno())
-    assert stored(cluster, "f") == data + data[:3]
+    assert get(cluster, "f") == data + data[:3]
     seen = make_mount().path / "f"
     assert (seen.stat().st_mode & 0o777, seen.stat().st_mtime, os.getxattr(seen, "user.a")) == (0o640, 2, b"kept")
 
@@ -420,17 +417,17 @@ def test_a_reload_stores_accepted_data_at_a_full_quota(cluster, mount, stack):
     wait_until(lambda: cluster.http("PUT", f"/kv/q/{os.urandom(4).hex()}", b"x").status == 507, LIMIT_S,
                "the quota is enforced")
     reload(mount)
-    assert stored(cluster, "q/f") == b"accepted"
+    assert get(cluster, "q/f") == b"accepted"
 
 
 def test_a_reload_publishes_an_overwrite_and_its_writer_continues(cluster, mount, stack):
     (mount.path / "f").write_text("old")
     writer = program(stack, mount, "f = open('f', 'wb', 0); f.write(b'ne')", "f.write(b'w'); f.close()")
     reload(mount)
-    assert stored(cluster, "f") == b"ne"
+    assert get(cluster, "f") == b"ne"
     proceed(writer)
     assert writer.wait(LIMIT_S) == 0
-    assert stored(cluster, "f") == b"new"
+    assert get(cluster, "f") == b"new"
 
 
 def test_a_mount_serves_and_follows_changes_after_an_abandoned_reload(cluster, make_mount, stack):
@@ -452,7 +449,7 @@ def test_a_mount_serves_and_follows_changes_after_an_abandoned_reload(cluster, m
     (make_mount().path / "d").chmod(0o700)
     soon(lambda: (mount.path / "d").stat().st_mode & 0o777, 0o700)
     assert subprocess.run([KVFS, "--sync", mount.path], check=False, timeout=LIMIT_S).returncode == 32
-    assert stored(cluster, "g") == b"after"
+    assert get(cluster, "g") == b"after"
     reload(mount)
 
 
@@ -513,7 +510,7 @@ def test_a_hard_mount_appears_without_a_quorum(cluster, make_mount, stack, optio
         proceed(early)
         await_calls(mount, 1, 1500)
     assert early.stdout.readline() == b"\n"
-    assert stored(cluster, "f") == b"early"
+    assert get(cluster, "f") == b"early"
     assert is_locked(make_mount().path / "f")
 
 

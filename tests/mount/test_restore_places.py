@@ -12,6 +12,7 @@ import pytest
 
 from clusters.tokens import TokenCluster
 from features.backups import tar_of
+from features.keys import delete, get, put
 from features.offsite import keys_of
 from features.offsite_fixtures import empty_repository, one_node, own_repository  # noqa: F401
 from kvctl import KVCTL, kvctl
@@ -22,20 +23,6 @@ pytestmark = pytest.mark.root
 
 def tar(*args, **how):
     return subprocess.run(["tar", *args], stdin=subprocess.DEVNULL, capture_output=True, check=True, **how).stdout
-
-
-def put(cluster, *keys, value=b"old"):
-    for key in keys:
-        assert cluster.http("PUT", f"/kv/{key}", value).status in (200, 201)
-
-
-def delete(cluster, *keys):
-    for key in keys:
-        eq(cluster.http("DELETE", f"/kv/{key}").status, 204)
-
-
-def get(cluster, key):
-    return cluster.http("GET", f"/kv/{key}").body
 
 
 @pytest.fixture(name="save", params=["archive", "snapshot", "offsite"])

@@ -8,6 +8,7 @@ import pytest
 
 from clusters.tokens import TokenCluster
 from features.backups import tar_of
+from features.keys import delete, put
 from features.offsite import keys_of, stored
 from features.trees import asking, described, fill
 from kvctl import kvctl
@@ -16,16 +17,6 @@ from kvtest import soon
 
 def restore(cluster, *options, code=0):
     return json.loads(kvctl(cluster, "--json", "snapshot", "restore", "s", *options, code=code).stdout)
-
-
-def put(cluster, *keys, value=b"old"):
-    for key in keys:
-        assert cluster.http("PUT", f"/kv/{key}", value).status in (200, 201)
-
-
-def delete(cluster, *keys):
-    for key in keys:
-        assert cluster.http("DELETE", f"/kv/{key}").status == 204
 
 
 def versions(cluster):

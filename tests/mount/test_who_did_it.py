@@ -10,6 +10,7 @@ import subprocess
 import pytest
 
 from clusters.s3 import SecuredS3
+from features.keys import put
 from features.trees import described, fill
 from host.users import acting_as
 from kvctl import KVCTL, kvctl
@@ -64,11 +65,6 @@ def run(*command):
     with subprocess.Popen(command) as process:
         assert process.wait() == 0
     return process.pid
-
-
-def put(cluster, *keys):
-    for key in keys:
-        assert cluster.http("PUT", f"/kv/{key}", b"old").status in (200, 201)
 
 
 def test_two_commands_find_and_undo_an_rm_r(cluster, mount_as, s3):

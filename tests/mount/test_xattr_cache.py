@@ -3,17 +3,13 @@ import errno
 import fcntl
 import os
 import pathlib
-import sys
 
 import pytest
 
 from clusters.tokens import TokenCluster
+from features.late_feed import late_mount
 from kvctl import kvctl
-from kvtest import Mount, cost, soon, wait_feed, with_steady_feed
-from ports import free_ports
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "explore"))
-import rig  # noqa: E402
+from kvtest import cost, soon, with_steady_feed
 
 KINDS = pytest.mark.parametrize("make", [pathlib.Path.touch, pathlib.Path.mkdir], ids=["file", "directory"])
 TIMES = 20
@@ -27,10 +23,7 @@ def cluster(make_cluster):
 @pytest.fixture
 def late(cluster, stack):
     """The path of a mount whose change feed is 0.1 s late."""
-    proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
-    mount = stack.enter_context(Mount(proxy.config_path, cluster.dir / "late", []))
-    wait_feed(mount.path, 1)
-    return mount.path
+    return late_mount(cluster, stack).path
 
 
 def tag(path, name="user.tag"):
