@@ -707,7 +707,7 @@ class Mount:
     def log(self):
         return self.log_path.read_text(errors="replace")
 
-    def wait_logged(self, text, limit_s=START_LIMIT_S):
+    def wait_logged(self, text, limit_s=EVENT_LIMIT_S):
         wait_until(lambda: text in self.log(), limit_s, f"{self.path.name} logs {text!r}")
 
     def status(self):
@@ -799,11 +799,17 @@ def wait_feed(mountpoint, n_nodes):
 
     A live feed is not enough: it takes only a majority, and what the other nodes answer is not cached.
     Without a live feed, a write-behind mount stores changes at once."""
-    def following():
+    def follows():
         text = (mountpoint / ".kvfs/metrics").read_text()
         return metric(text, "kvfs_feed_live") and metric(text, "kvfs_feed_nodes") == n_nodes and text
 
-    return metric(wait_until(following, START_LIMIT_S, f"the mount follows {n_nodes} nodes"), "kvfs_feed_resets_total")
+    return metric(wait_until(follows, START_LIMIT_S, f"the mount follows {n_nodes} nodes"), "kvfs_feed_resets_total")
+
+
+def following(mount):
+    """Returns the mount once it follows all nodes of its cluster."""
+    wait_feed(mount.path, len(mount.status()["nodes"]))
+    return mount
 
 
 def with_steady_feed(mountpoint, n_nodes, measure):

@@ -1,12 +1,12 @@
 """Nobody gains access by a backup, a restore, an import or tar, and a backup warns if it will not fit back."""
 import os
-import stat
 import subprocess
 
 import pytest
 
 from clusters.secured import SecuredCluster
 from features.backups import MIB
+from host.files import mode_of
 from host.users import ALICE, BOB
 from kvctl import kvctl
 from kvtest import soon
@@ -34,10 +34,6 @@ def run(*command, **how):
 
 def rights(top, paths=PATHS):
     return run("getfacl", "-n", *paths, cwd=top).decode()
-
-
-def mode(path):
-    return stat.S_IMODE(path.stat().st_mode)
 
 
 def make_tree(top):
@@ -90,7 +86,7 @@ def test_tar_protects_the_keys_that_have_no_path(cluster, mount, tmp_path, stack
 def test_tar_without_acls_admits_nobody_new(cluster, mount, tmp_path):
     make_tree(mount.path)
     run("tar", "-C", tmp_path, "-xpf", "-", input=kvctl(cluster, "backup", "-").stdout)
-    assert [mode(tmp_path / "team" / name) for name in ("..", "wages", "masked", "barred")] == [
+    assert [mode_of(tmp_path / "team" / name) for name in ("..", "wages", "masked", "barred")] == [
         0o700, 0o600, 0o640, 0o600]
 
 
@@ -104,7 +100,7 @@ def test_an_import_does_not_open_the_root(cluster, make_mount, tmp_path):
     for imported, expected in (0o777, 0o755), (0o700, 0o700), (0o770, 0o700):
         tmp_path.chmod(imported)
         kvctl(cluster, "restore", "--overwrite", "-", input=run("tar", "-C", tmp_path, "-c", "."))
-        assert mode(make_mount().path) == expected
+        assert mode_of(make_mount().path) == expected
 
 
 @pytest.mark.parametrize("saving, restoring", [(["--prefix=team/sub/"], []), ([], ["--prefix=team/sub/"]),

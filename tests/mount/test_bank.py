@@ -10,7 +10,6 @@ import random
 import sys
 import time
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from workloads import bank
 from kvtest import Claims, Cluster, eq, wait_until

@@ -5,7 +5,6 @@ import pathlib
 import sys
 import time
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.clocks import ERA_US, WallClocks  # noqa: E402
 from kvctl import kvctl  # noqa: E402

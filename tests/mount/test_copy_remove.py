@@ -1,7 +1,6 @@
 """kvctl copy and kvctl remove: their results, their refusals, and what an interruption leaves."""
 import contextlib
 import fcntl
-import json
 import os
 import random
 import shutil
@@ -16,19 +15,11 @@ from features.backups import files_of, tar_of
 from features.keys import replicated
 from features.offsite import keys_of, stored
 from features.quotas import set_quota, use
-from features.trees import asking, described, fill
+from features.trees import asking, described, fill, refusal, run
 from kvctl import KVCTL, kvctl
 from kvtest import soon, wait_until
 
 MANY = {f"d{n // 100:02}/sub/{n:04}": b"%d" % n for n in range(3000)}
-
-
-def run(cluster, *args, code=0):
-    return json.loads(kvctl(cluster, "--json", *args, code=code).stdout)
-
-
-def refusal(cluster, *args, code=1):
-    return kvctl(cluster, *args, code=code, stdin=subprocess.DEVNULL).stderr.decode()
 
 
 def load(cluster, prefix, files):

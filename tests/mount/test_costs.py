@@ -13,7 +13,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import PausableCluster, TimelessMount, check_costs, check_waste, costs_of, entered
 from host.users import failure
-from kvtest import Claims, eq, metric, mount_metric, requests_sent, soon, wait_feed
+from kvtest import Claims, eq, following, metric, mount_metric, requests_sent, soon
 
 NAMES = [f"f{i:02}" for i in range(40)]
 DIRECTORIES = "d", "plain", "tar", "calls", "unlink", "rmdir", "git", "save"
@@ -21,9 +21,7 @@ WALKED = {f"{i:03}": b"%d" % i * i for i in range(200)}
 
 
 def mounted(name, *options):
-    m = c.mount(name, options)
-    wait_feed(m.path, c.n)
-    return m.path
+    return following(c.mount(name, options)).path
 
 
 def calls_served(status_files):

@@ -9,7 +9,6 @@ import shutil
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Mount, Threads, connect, eq, need_root, soon, wait_feed  # noqa: E402

@@ -6,7 +6,6 @@ import socket
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import address, join, refusal, run, status  # noqa: E402
 from kvctl import kvctl  # noqa: E402

@@ -8,7 +8,7 @@ import pytest
 
 from failures import restarts
 from kvctl import kvctl
-from kvtest import Threads, is_mounted, wait_feed, wait_until
+from kvtest import Threads, following, is_mounted, wait_until
 from failures.outages import error_of, opened, outage, proceed, program
 from features.quotas import set_quota
 from features.standby import LIMIT_S, refusal, stand_by
@@ -20,22 +20,17 @@ PLAIN = "hard", f"lock_lease={LEASE_S}"
 BEHIND = *PLAIN, "writebehind", "writeback=600"
 
 
-def deferring(mount):
-    """A mount keeps changes back only while its change feed is live."""
-    wait_feed(mount.path, len(mount.status()["nodes"]))
-    return mount
-
-
 @pytest.fixture
 def holder(make_mount):
-    return deferring(make_mount("exclusive", *BEHIND))
+    """A mount keeps changes back only while its change feed is live."""
+    return following(make_mount("exclusive", *BEHIND))
 
 
 @pytest.fixture
 def cached(cluster, make_mount):
     """A directory that the holder knows to be empty, without having sealed any name in it."""
     cluster.http("PUT", "/kv/d/", b"")
-    directory = deferring(make_mount("exclusive", *BEHIND)).path / "d"
+    directory = following(make_mount("exclusive", *BEHIND)).path / "d"
     assert os.listdir(directory) == []
     return directory
 
@@ -59,7 +54,7 @@ def test_the_loser_discards_its_batches_and_ends(cluster, holder, stack, options
 
 
 def test_an_unmount_flushes_and_hands_over_without_waiting_for_a_lease(cluster, make_mount):
-    old = deferring(make_mount("exclusive", *BEHIND, "lock_lease=3600"))
+    old = following(make_mount("exclusive", *BEHIND, "lock_lease=3600"))
     new = stand_by(cluster, "standby", BEHIND)
     (old.path / "f").write_text("kept")
     assert unstored(old)["n_keys"] > 0 and old.stop() == 0
@@ -86,7 +81,7 @@ def test_mounts_with_one_option_each_may_overlap_and_say_so(cluster, make_mount)
         locks = mount.locks()
         assert [tree["pid"] for tree in locks["trees"]] == [exclusive.status()["pid"]]
         assert locks["write_behind"] == [{**place, "host": os.uname().nodename, "pid": behind.status()["pid"]}]
-    behind.wait_logged("tree-shared with=exclusive", 60)
+    behind.wait_logged("tree-shared with=exclusive")
     assert exclusive.log().count("tree-shared") == 1
     behind.stop()
     assert "tree-shared with=exclusive" in make_mount("writebehind").log()
@@ -156,7 +151,7 @@ def test_a_prefix_token_suffices_for_a_takeover(make_cluster):
     cluster.call("admin", "PUT", "/kv/a/b/", b"")
     cluster.create("team", "--prefix", "a/b/")
     options = ["subdir=a/b", f"token_file={cluster.file('team')}", *BEHIND]
-    old = deferring(cluster.mount("old", ["exclusive", *options]))
+    old = following(cluster.mount("old", ["exclusive", *options]))
     new = stand_by(cluster, "new", options)
     for name in "fg":
         (old.path / name).write_text(name)

@@ -50,7 +50,7 @@ def test_a_detached_mount_serves_its_open_files_first(cluster, make_mount, stack
     stack.callback(os.close, os.open(holder.path, os.O_PATH))
     with open(holder.path / "f", "w") as file:
         detach(holder)
-        holder.wait_logged("detached-in-use", LIMIT_S)
+        holder.wait_logged("detached-in-use")
         assert not is_mounted(standby.path)
         file.write("late")
     standby.wait_mounted(LIMIT_S)

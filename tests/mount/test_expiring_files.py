@@ -8,7 +8,6 @@ import os
 import pathlib
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, soon, wait_feed  # noqa: E402
 from ports import free_ports

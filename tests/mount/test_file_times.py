@@ -17,7 +17,6 @@ HOUR = 3600
 WRITEBACK_S = 0.1
 SET_NS = 10 ** 18
 WITHOUT_FEED = ["attr_timeout=0"]
-MODES = pytest.mark.parametrize("options", [[], ["exclusive"], ["writebehind"]], ids=str)
 
 
 @pytest.fixture

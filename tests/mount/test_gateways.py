@@ -113,7 +113,7 @@ def told_as_down(views, mounts, node):
         row = view()[node]
         assert row["since"].startswith("20") and row["last_error"], row
     for m in mounts:
-        m.wait_logged(f"node-down node={node} ")
+        m.wait_logged(f"node-down node={node} ", SEEN_LIMIT_S)
 
 
 def report(gw):
@@ -131,7 +131,7 @@ def node_dies(t, c, loads, views, mounts, victim):
         c.wait("started", nodes=[victim])
         back = all_see(views, f"node-{victim}", True)
         for m in mounts:
-            m.wait_logged(f"node-up node=node-{victim} ")
+            m.wait_logged(f"node-up node=node-{victim} ", SEEN_LIMIT_S)
         c.wait("started")
         print(f"# all reported it as down after {gone:.2f} s, and as back {back:.2f} s after /health was 200", flush=True)
 
@@ -196,7 +196,7 @@ def late_mount(t, c):
         c.kill9(3)
         m = c.mount("late")
         (m.path / "late").write_text("x")
-        m.wait_logged("node-down node=node-3 ")
+        m.wait_logged("node-down node=node-3 ", SEEN_LIMIT_S)
         assert not rows(m)["node-3"]["alive"] and rows(m)["node-3"]["since"].startswith("20"), rows(m)
         (c.dir / "daemon").mkdir()
         eq(subprocess.run([KVFS, c.config_path, c.dir / "daemon"], timeout=30, check=False).returncode, 0)

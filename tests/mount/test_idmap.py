@@ -2,7 +2,6 @@
 import errno
 import fcntl
 import os
-import stat
 import struct
 import subprocess
 
@@ -14,6 +13,7 @@ from failures import restarts
 from features.late_feed import late_mount
 from host.bind_mounts import SHIFT, bound
 from failures.outages import error_of, opened
+from host.files import mode_of
 from host.users import ALICE, BOB, acting_as, failure
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(platforms.KERNEL < (6, 12), reason="needs Linux 6.12")]
@@ -49,10 +49,6 @@ def make_file(path, owner, mode):
     path.write_text("old")
     os.chown(path, owner, owner)
     path.chmod(mode)
-
-
-def mode_of(path):
-    return stat.S_IMODE(path.stat().st_mode)
 
 
 def test_new_files_get_the_ids_of_the_container(mount, mapped):

@@ -6,6 +6,7 @@ import pytest
 
 from features.offsite import keys_of, put
 from features.quotas import use
+from features.trees import run
 from kvctl import kvctl
 from kvtest import soon
 
@@ -16,10 +17,6 @@ def top(mount):
         (mount.path / name).mkdir(parents=True)
         (mount.path / name / "file").write_text(name)
     return mount.path
-
-
-def run(cluster, *args, **how):
-    return json.loads(kvctl(cluster, "--json", *args, **how).stdout)
 
 
 def refusal(cluster, *args, code=2, **how):

@@ -14,11 +14,10 @@ import sys
 import time
 import unittest.mock
 
-sys.dont_write_bytecode = True
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ("lib", "explore")]
 import platforms  # noqa: E402
 from features.late_feed import await_reports
-from host.files import append
+from host.files import append, replace
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, soon, wait_feed  # noqa: E402
 from failures.outages import outage  # noqa: E402
@@ -31,12 +30,6 @@ from host.users import ALICE, BOB, acting_as, as_file_user, failure  # noqa: E40
 PORT, PROXY_PORT = free_ports(), free_ports()
 OPTIONS = ["allow_other", "timeout=30"]
 libc = ctypes.CDLL(None)
-
-
-def replace(path, data):
-    draft = path.with_name("draft")
-    draft.write_bytes(data)
-    draft.rename(path)
 
 
 def stored(path):

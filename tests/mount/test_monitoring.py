@@ -7,7 +7,6 @@ import ssl
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVFS, ROOT, Claims, eq, metric, request, soon, unavailable_on_host  # noqa: E402
 from ports import free_ports

@@ -8,6 +8,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from failures.outages import error_of
+from host.files import mode_of
 from kvtest import KVFS, Claims, Cluster, eq, need_root, not_on, wait_until
 
 LIMIT_S = 30
@@ -19,10 +20,6 @@ def table_entry(mount):
     lines = pathlib.Path("/proc/self/mounts").read_text().splitlines()
     fields = next(line.split() for line in lines if f" {mount.path} " in line)
     return fields[0], fields[3].split(",")
-
-
-def mode(path):
-    return path.stat().st_mode & 0o7777
 
 
 with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
@@ -108,15 +105,15 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
 
     with t.claim("a user's file named .kvfs-root is neither hidden nor overwritten"):
         (top / ".kvfs-root").write_bytes(b"")
-        eq((error_of(top.chmod, 0o700), os.listdir(top), mode(top)), (errno.EEXIST, [".kvfs-root"], 0o755))
+        eq((error_of(top.chmod, 0o700), os.listdir(top), mode_of(top)), (errno.EEXIST, [".kvfs-root"], 0o755))
         (top / ".kvfs-root").unlink()
 
     with t.claim("the root's mode reaches running and later mounts, and adds no directory entry"):
         for options, want in (([], 0o700), (["attr_timeout=0"], 0o750)):
             with c.mount(options=options) as m:
-                eq(mode(m.path), mode(top))
+                eq(mode_of(m.path), mode_of(top))
                 top.chmod(want)
-                wait_until(lambda: mode(m.path) == want, LIMIT_S, "the other mount sees the mode")
+                wait_until(lambda: mode_of(m.path) == want, LIMIT_S, "the other mount sees the mode")
                 eq((os.listdir(m.path), error_of(os.unlink, m.path / ".kvfs-root")), ([], errno.EPERM))
 
     with t.claim("the root's owner is stored, and enforced by another mount"):
@@ -154,11 +151,11 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
 
     with t.claim("the root of a subdir= mount shares the directory's attributes"):
         sub.chmod(0o711)
-        wait_until(lambda: mode(top / "a/b") == 0o711, LIMIT_S, "the full mount sees the mode")
+        wait_until(lambda: mode_of(top / "a/b") == 0o711, LIMIT_S, "the full mount sees the mode")
         (top / "a/b").chmod(0o770)
-        wait_until(lambda: mode(sub) == 0o770, LIMIT_S, "the subdir mount sees the mode")
+        wait_until(lambda: mode_of(sub) == 0o770, LIMIT_S, "the subdir mount sees the mode")
 
     with t.claim("without a quorum the root keeps its last known mode"):
         c.kill9()
         wait_until(lambda: "kvfs_feed_live 0" in (sub / ".kvfs/metrics").read_text(), LIMIT_S, "caching stops")
-        eq((mode(top), mode(sub)), (0o750, 0o770))
+        eq((mode_of(top), mode_of(sub)), (0o750, 0o770))

@@ -8,16 +8,13 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from features.keys import keys_below
 from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, soon, wait_feed, wait_until
 from host.renames import EXCHANGE, renameat2
 from failures.tripwire import Tripwire
 from host.users import ALICE, acting_as, failure
 
 FILES = ["1", "2", "sub/3"]
-
-
-def keys(prefix):
-    return [k["key"][len(prefix):] for k in c.http("GET", f"/kv?prefix={prefix}").json()["keys"]]
 
 
 def make_tree(path, files=FILES):
@@ -79,7 +76,7 @@ def identity(t, m, n, tag, has_feed):
         os.unlink("1", dir_fd=fd)
         eq(os.fstat(fd).st_ino, (m / f"{tag}-out.2").stat().st_ino)
         os.close(fd)
-        eq(keys(f"{tag}-out.2/"), ["", "2", "sub/", "sub/3"])
+        eq(keys_below(c, f"{tag}-out.2/"), ["", "2", "sub/", "sub/3"])
 
     with t.claim(f"{tag}: an open directory follows a move into the next one of its name"):
         make_tree(m / f"{tag}-nest")
@@ -97,23 +94,23 @@ def identity(t, m, n, tag, has_feed):
         with working_in(m / f"{tag}-gone"):
             (n / f"{tag}-gone").rmdir()
             failure(os.chmod, ".", 0o777)
-            eq(keys(f"{tag}-gone"), [])
+            eq(keys_below(c, f"{tag}-gone"), [])
             make_tree(n / f"{tag}-gone", ["new"])
             eq([failure(call, "new") for call in (os.unlink, os.mkdir)], ["ENOENT"] * 2)
-        eq(keys(f"{tag}-gone/"), ["", "new"])
+        eq(keys_below(c, f"{tag}-gone/"), ["", "new"])
 
     with t.claim(f"{tag}: a file that is not stored yet moves with its directory"), acting_as(ALICE):
         fd = begin_file(m / f"{tag}-job")
         os.rename(n / f"{tag}-job", n / f"{tag}-done")
         os.close(fd)
-        soon(lambda: (keys(f"{tag}-job"), keys(f"{tag}-done/")), ([], ["", "result"]))
+        soon(lambda: (keys_below(c, f"{tag}-job"), keys_below(c, f"{tag}-done/")), ([], ["", "result"]))
         eq((n / f"{tag}-done/result").read_bytes(), b"private")
 
     with t.claim(f"{tag}: a file that is not stored yet outlives the rmdir of its directory"), acting_as(ALICE):
         fd = begin_file(m / f"{tag}-tmp")
         assert failure(os.rmdir, n / f"{tag}-tmp") in (None, "ENOTEMPTY")  # write-back may be faster
         os.close(fd)
-        soon(lambda: keys(f"{tag}-tmp/"), ["", "result"])
+        soon(lambda: keys_below(c, f"{tag}-tmp/"), ["", "result"])
         eq((n / f"{tag}-tmp/result").read_bytes(), b"private")
 
     with t.claim(f"{tag}: what is created in a directory while it keeps moving ends up in it"):
@@ -134,7 +131,7 @@ def identity(t, m, n, tag, has_feed):
                 wait_until(lambda: len(made) > 3 * i, 60, "files are made")
                 os.rename(n / f"{tag}-race{i}", n / f"{tag}-race{i + 1}")
         os.close(fd)
-        soon(lambda: sorted(k.rstrip("/") for k in keys(f"{tag}-race")), sorted(["5"] + [f"5/{k}" for k in made]))
+        soon(lambda: sorted(k.rstrip("/") for k in keys_below(c, f"{tag}-race")), sorted(["5"] + [f"5/{k}" for k in made]))
 
 
 def old_or_new(folder):
@@ -218,7 +215,7 @@ with Claims() as t, Cluster(fsync="never", args=["--open"]) as c:  # ALICE lists
                 names = [look.result() for look in looks]
             eq((names[0], names[-1], len(names) > 8), ("old", "new", True))
             for step, name in enumerate(names, 1):
-                soon(lambda: keys(f"kill{step}/"), ["", *(f"{name}/{k}" for k in ("", "1", "2", "sub/", "sub/3"))])
+                soon(lambda: keys_below(c, f"kill{step}/"), ["", *(f"{name}/{k}" for k in ("", "1", "2", "sub/", "sub/3"))])
 
         with t.claim("after a kill at any step of an exchange with a file, both are swapped or neither is"):
             steps = list(itertools.takewhile(lambda step: kill_exchange_at(step, f"swap{step}"), itertools.count(1)))
@@ -245,4 +242,4 @@ with Claims() as t, Cluster(fsync="never", args=["--open"]) as c:  # ALICE lists
                 c.kill9(node)
             c.start()
             soon(lambda: c.http("GET", "/kv?prefix=alone/").json().get("keys", [{}])[-1].get("key"), "alone/new/sub/3")
-            soon(lambda: keys("alone/new/"), ["", "1", "2", "sub/", "sub/3"])
+            soon(lambda: keys_below(c, "alone/new/"), ["", "1", "2", "sub/", "sub/3"])

@@ -24,9 +24,9 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True
 LIB = pathlib.Path(__file__).resolve().parents[1] / "lib"
 sys.path.insert(0, str(LIB))
+from features.keys import keys_below
 from workloads import bank
 from faultrun import linked_files
 from faultrun import moving_files
@@ -39,10 +39,10 @@ from faultrun.linear import Op
 from workloads.lockers import Lockers
 from faultrun.lone_writer import LoneWriter
 from clusters.machines import Wire, machines
-from faultrun.nemesis import CHANGES, FAULTS, LOSSES, OF_MACHINES, Nemesis
+from faultrun.nemesis import CHANGES, FAULTS, OF_MACHINES, Nemesis
 from faultrun.photographer import BANK, Photographer
 from features.quotas import by_prefix, set_quota
-from faultrun.world import GATE, REPAIRS, World
+from faultrun.world import GATE, World
 
 SECONDS = float(os.environ.get("NEMESIS_SECONDS", "12"))
 SEED = int(os.environ.get("KVTEST_SEED", random.randrange(1 << 30)))
@@ -99,8 +99,7 @@ def wanted_faults(apart):
     kinds = os.environ.get("NEMESIS_FAULTS", ",".join(known)).split(",")
     if not set(kinds) <= set(known) or set(kinds) <= set(CHANGES):
         sys.exit(f"NEMESIS_FAULTS: expected some of {', '.join(FAULTS)}, and optionally change and abort")
-    impossible = (set() if apart else OF_MACHINES) | (set() if REPAIRS else LOSSES)
-    return [k for k in kinds if k not in impossible]
+    return [k for k in kinds if apart or k not in OF_MACHINES]
 
 
 class Clients:
@@ -297,21 +296,12 @@ def all_the_same(world, keys, there):
             raise AssertionError(f"{key}: {[(s, v, len(b)) for s, v, b in seen[key]]}") from None
 
 
-def listed(world, node):
-    names, after = [], ""
-    while after is not None:
-        page = world.http("GET", f"/kv?limit=1000&start_after={after}", node=node).json()
-        names += [k["key"] for k in page["keys"]]
-        after = page.get("next")
-    return names
-
-
 def check_quotas(run):
     """Where files have holes or links, which a listing does not show, bytes are compared with a fresh count."""
     world = run.world
 
     def differences():
-        keys = listed(world, GATE)
+        keys = keys_below(world, node=GATE)
         uploads = run.uploader.unfinished()
         want = {prefix: (world.http("GET", f"/usage?prefix={prefix}", node=GATE).json().get("bytes"),
                          sum(key.startswith(prefix) for key in keys + uploads))
@@ -418,23 +408,22 @@ with Claims() as t, contextlib.ExitStack() as stack:
     with t.claim("a last read of every key fits its history: nothing is lost, and deleted keys stay deleted"):
         there = read_all(run, rng) | LARGE_KEYS
         judge.verdicts()
-    if REPAIRS:
-        with t.claim("every replica of every key, asked one by one, holds the same bytes and version"):
-            all_the_same(world, [key for _, keys in clients.rounds for key in keys] + sorted(LARGE_KEYS), there)
+    with t.claim("every replica of every key, asked one by one, holds the same bytes and version"):
+        all_the_same(world, [key for _, keys in clients.rounds for key in keys] + sorted(LARGE_KEYS), there)
     with t.claim("each file that all mounts renamed has exactly one name, and each rename had one winner"):
-        folder, *files = (key for key in listed(world, GATE) if key.startswith(moving_files.FOLDER))
+        folder, *files = (key for key in keys_below(world, node=GATE) if key.startswith(moving_files.FOLDER))
         there |= {folder, *files}
         moving_files.check(clients.summary["moved"],
                            {key.removeprefix(folder): read_key(world, key, GATE, bytes).value for key in files})
     with t.claim("the files that all mounts linked and unlinked have the names and link counts that they should"):
-        folder, *files = (key for key in listed(world, GATE) if key.startswith(linked_files.FOLDER))
+        folder, *files = (key for key in keys_below(world, node=GATE) if key.startswith(linked_files.FOLDER))
         there |= {folder, *files}
         found = {key.removeprefix(folder): read_links(world, key) for key in files}
         print(f"# {collections.Counter(event for event, _ in clients.summary['linked'])}", flush=True)
         linked_files.check(clients.summary["linked"], found)
         linked_files.check_checker(clients.summary["linked"], found)
     with t.claim("a listing contains exactly the keys that exist"):
-        names = [k for k in listed(world, rng.choice(list(world.nodes()))) if not k.startswith("beside-")]
+        names = [k for k in keys_below(world, node=rng.choice(list(world.nodes()))) if not k.startswith("beside-")]
         eq(sorted(names), sorted(there))
     for name in world.clocks.off:
         world.clocks.set(name, 0)

@@ -11,9 +11,10 @@ import pytest
 import platforms
 from failures.outages import outage
 from failures.tripwire import Tripwire
+from features.keys import keys_below
 from features.wire import message
 from host.users import failure
-from kvtest import Mount, Threads, soon, wait_feed, wait_until
+from kvtest import Mount, Threads, following, soon, wait_feed, wait_until
 
 OLD_PATH_LASTS_S = 2  # at worst, by the manual
 FILES = list("abcde")
@@ -28,9 +29,7 @@ def wire(cluster, stack):
 @pytest.fixture
 def make_wired(cluster, wire, stack):
     def make(*options):
-        made = stack.enter_context(Mount(wire.config_path, cluster.dir / "wired", options))
-        wait_feed(made.path, cluster.n)
-        return made
+        return following(stack.enter_context(Mount(wire.config_path, cluster.dir / "wired", options)))
 
     return make
 
@@ -38,10 +37,6 @@ def make_wired(cluster, wire, stack):
 @pytest.fixture
 def there(cluster, stack):
     return cluster.mount("there").path
-
-
-def keys(cluster, prefix):
-    return [entry["key"].removeprefix(prefix) for entry in cluster.http("GET", f"/kv?prefix={prefix}").json()["keys"]]
 
 
 def waits_for_a_lock(process):
@@ -80,7 +75,7 @@ def test_rm_of_the_old_path_deletes_nothing_although_the_feed_is_late(cluster, w
         with wire.holding_feed():
             (there / f"job{job}/staging").rename(there / f"job{job}/release")
             removal = subprocess.run(["rm", "-rf", here / f"job{job}/staging"], check=False)
-        assert keys(cluster, f"job{job}/release/") == ["", *FILES]
+        assert keys_below(cluster, f"job{job}/release/") == ["", *FILES]
         assert removal.returncode == 0
 
 
@@ -161,13 +156,13 @@ class TestUnfinishedRename:
 
     @staticmethod
     def reconnect(cluster, wire, mount):
-        mount.wait_logged("move-unfinished", 60)
+        mount.wait_logged("move-unfinished")
         wire.arm(None)
         mount.wait_alive(*cluster.nodes())
         wait_feed(mount.path, cluster.n)
 
     def test_the_new_path_has_all_files_once_the_nodes_have_completed_it(self, cluster, wire, cut_off):
-        soon(lambda: keys(cluster, "left/"), [""], 60)
+        soon(lambda: keys_below(cluster, "left/"), [""], 60)
         self.reconnect(cluster, wire, cut_off)
         assert os.listdir(cut_off.path / "left") == []
         assert not (cut_off.path / "left/old").exists()
@@ -204,7 +199,7 @@ class TestBind:
                 (there / f"app{i}.new").rename(there / f"app{i}")
                 time.sleep(pause_s)
                 assert self.bind("socket") is None
-            soon(lambda i=i: keys(cluster, f"app{i}/"), ["", "socket"])
+            soon(lambda i=i: keys_below(cluster, f"app{i}/"), ["", "socket"])
 
     def test_by_default_it_works_at_the_latest_when_the_program_repeats_it(self, cluster, mount, there, monkeypatch):
         wait_feed(mount.path, cluster.n)
@@ -214,4 +209,4 @@ class TestBind:
             (there / "app.new").rename(there / "app")
             error = self.bind("socket")
             assert error is None or (error, self.bind("socket")) == ("ESTALE", None)
-        soon(lambda: keys(cluster, "app"), ["/", "/socket"])
+        soon(lambda: keys_below(cluster, "app"), ["/", "/socket"])

@@ -1,14 +1,13 @@
 """test_other_ring.py - processes with different rings in cluster.json: which refuse to start, and what others report."""
-import errno
 import json
 import os
 import re
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import KVFS, KVNODE, Claims, Cluster, Threads, eq, request, soon, wait_until  # noqa: E402
+from host.users import failure
+from kvtest import KVFS, KVNODE, Claims, Cluster, Gateway, Threads, eq, soon, wait_until
 from ports import free_ports
 
 BASE = free_ports()
@@ -61,21 +60,12 @@ def minority(t, c):
         (m.path / "f").write_text("two of three")
         eq((m.path / "f").read_text(), "two of three")
         m.wait_logged(f"ring-differs node=node-3 addr=localhost:{BASE + 3} reason=\"{sentence}\"")
-        with open(c.dir / "gateway.log", "wb") as log:
-            gw = subprocess.Popen([KVNODE, "--config", str(c.config_path), "--gateway", f"localhost:{GATEWAY}"],
-                                  stderr=log, cwd=c.dir)
-        try:
-            wait_until(lambda: "listening" in (c.dir / "gateway.log").read_text(), 30, "the gateway starts")
-
-            def row():
-                return request(GATEWAY, "GET", "/status").json()["nodes"][2]
-
-            wait_until(lambda: row().get("ring_agrees") is False, 30, "the gateway's /status")
-            eq(row()["last_error"], sentence)
-            eq(request(GATEWAY, "GET", "/kv/f").body, b"two of three")
-        finally:
-            gw.terminate()
-            eq(gw.wait(20), 0)
+        with Gateway(c.config_path, GATEWAY, c.dir / "gateway.log") as gateway:
+            gateway.wait_ready()
+            soon(lambda: gateway.nodes()["node-3"].get("ring_agrees"), False)
+            eq(gateway.nodes()["node-3"]["last_error"], sentence)
+            eq(gateway.http("GET", "/kv/f").body, b"two of three")
+            eq(gateway.stop(), 0)
     with t.claim("the node with the other ring also reports what differs, and refuses requests"):
         soon(lambda: c.http("GET", "/status", node=3).json()["nodes"][0].get("last_error"),
              "another ring: virtual_nodes: 100 there, 50 in other.json")
@@ -103,12 +93,7 @@ def changed_under_a_mount(t, c, m):
             c.wait_ready(i)
         for what in (lambda: (m.path / "f").read_text(), lambda: (m.path / "g").write_text("x"),
                      lambda: os.listdir(m.path)):
-            try:
-                got = Threads(1, lambda _: what()).join(30)
-            except OSError as e:
-                assert e.errno in (errno.EIO, errno.EHOSTDOWN), e
-            else:
-                raise AssertionError(f"it worked: {got!r}")
+            assert failure(Threads(1, lambda _: what()).join, 30) in ("EIO", "EHOSTDOWN")
         logged("ring-differs")
         c.stop()
         c.start()

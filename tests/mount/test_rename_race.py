@@ -7,6 +7,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from features.keys import keys_below
 from kvtest import Claims, Cluster, eq, together, wait_until
 
 ROUNDS = int(os.environ.get("RENAME_ROUNDS", "8"))
@@ -23,8 +24,7 @@ def scenes(name, files, rounds=ROUNDS):
 
 
 def keys(folder):
-    listing = c.http("GET", f"/kv?prefix={folder.name}/").json()["keys"]
-    return [k["key"].partition("/")[2] for k in listing][1:]
+    return keys_below(c, f"{folder.name}/")[1:]
 
 
 def contents(folder):

@@ -205,7 +205,7 @@ def crash_with_a_typo(mount):
     correct = mount.config_path.read_text()
     mount.config_path.write_text(correct + ",")
     os.kill(worker_of(mount), signal.SIGKILL)
-    mount.wait_logged("waiting-for-config", LIMIT_S)
+    mount.wait_logged("waiting-for-config")
     return correct
 
 

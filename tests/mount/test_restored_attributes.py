@@ -8,7 +8,6 @@ import subprocess
 import sys
 import tarfile
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, eq, need_root, soon  # noqa: E402

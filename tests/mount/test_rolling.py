@@ -3,13 +3,11 @@ import contextlib
 import http.client
 import os
 import select
-import subprocess
 import sys
 import threading
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import KVNODE, Claims, Cluster, connect, eq, request, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Gateway, connect, eq, request, wait_until
 from ports import free_ports
 
 BASE = free_ports()
@@ -117,18 +115,23 @@ class Direct(Worker):
 
 
 @contextlib.contextmanager
-def gateway(c):
-    with open(c.dir / "gateway.log", "wb") as log:
-        p = subprocess.Popen([KVNODE, "--config", str(c.config_path), "--gateway", f"localhost:{GATEWAY}"], stderr=log,
-                             cwd=c.dir)
+def working(workers, stopped):
+    """The workers run during the block, and none of their operations may fail."""
+    for w in workers:
+        w.start()
     try:
-        wait_until(lambda: "listening" in (c.dir / "gateway.log").read_text(), 20, "the gateway starts")
         yield
-        p.terminate()
-        eq(p.wait(20), 0, "the gateway's exit code")
     finally:
-        p.kill()
-        p.wait()
+        stopped.set()
+        for w in workers:
+            w.join()
+    failed = [f for w in workers for f in w.failed]
+    eq(failed[:3], [], f"{len(failed)} failed operations")
+
+
+def await_work(workers, n_operations):
+    goals = [w.n + n_operations for w in workers]
+    wait_until(lambda: all(w.n >= goal for w, goal in zip(workers, goals)), 30, "all work on")
 
 
 def rolling(c):
@@ -143,25 +146,15 @@ def rolling(c):
                Keys(stopped, "gw", lambda: GATEWAY, keep=False), Keys(stopped, "gwk", lambda: GATEWAY, keep=True),
                Keys(stopped, "other", someone_else, keep=False), Keys(stopped, "otherk", someone_else, keep=True),
                Direct(stopped, c)]
-    for w in workers:
-        w.start()
-    try:
+    with working(workers, stopped):
         for _ in range(ROUNDS):
             for i in c.nodes():
                 away.add(i)
-                before = [w.n for w in workers]
-                wait_until(lambda: all(w.n > n + 1 for w, n in zip(workers, before)), 30, "all work on")
+                await_work(workers, 2)
                 eq(c.stop(i), [0], f"node-{i}'s exit code")
-                before = [w.n for w in workers]
-                wait_until(lambda: all(w.n > n + 1 for w, n in zip(workers, before)), 30, "all work without it")
+                await_work(workers, 2)
                 c.start(i)
                 away.discard(i)
-    finally:
-        stopped.set()
-        for w in workers:
-            w.join()
-    failed = [f for w in workers for f in w.failed]
-    eq(failed[:3], [], f"{len(failed)} failed operations")
     for w in workers[2:6]:
         eq(c.http("GET", f"/kv/{w.name}.log").body, b"".join(b"%d;" % n for n in range(w.n)), "each append, once")
     eq([i for i in c.nodes() if "drain-timeout" in c.log(i)], [], "nodes that gave up waiting for requests")
@@ -194,26 +187,19 @@ def last_words(t):
             Cluster(n=1, rf=1, base_port=BASE + 3) as c:
         stopped = threading.Event()
         workers = [Last(stopped, c, f"w{k}", k % 2) for k in range(12)]
-        for w in workers:
-            w.start()
-        try:
+        with working(workers, stopped):
             for _ in range(4):
-                before = [w.n for w in workers]
-                wait_until(lambda: all(w.n > n + 3 for w, n in zip(workers, before)), 30, "all work")
+                await_work(workers, 4)
                 eq(c.stop(1), [0])
                 assert "drain-timeout" not in c.log(1)
                 c.start(1)
-        finally:
-            stopped.set()
-            for w in workers:
-                w.join()
-        failed = [f for w in workers for f in w.failed]
         print(f"# {sum(w.n for w in workers)} requests", flush=True)
-        eq(failed[:3], [], f"{len(failed)} failed operations")
 
 
 with Claims() as t:
-    with Cluster(base_port=BASE) as c, gateway(c):
+    with Cluster(base_port=BASE) as c, Gateway(c.config_path, GATEWAY, c.dir / "gateway.log") as gateway:
+        gateway.wait_ready()
         with t.claim("no operation of a mount, a gateway or another node fails while all nodes are restarted in turn"):
             rolling(c)
+        eq(gateway.stop(), 0, "the gateway's exit code")
     last_words(t)

@@ -1,15 +1,13 @@
 """test_scopes.py - mounts with prefix and read-only tokens."""
 import fcntl
 import os
-import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from features import wire  # noqa: E402
+from features import standby, wire
 from host.users import failure
 from kvctl import kvctl  # noqa: E402
-from kvtest import KVFS, Claims, cost, eq, soon  # noqa: E402
+from kvtest import Claims, cost, eq, soon
 from clusters.tokens import TokenCluster  # noqa: E402
 
 
@@ -23,11 +21,9 @@ def plant(key, *notes):
 
 
 def refusal(options):
-    (c.dir / "refused").mkdir(exist_ok=True)
-    done = subprocess.run([KVFS, c.config_path, c.dir / "refused", "-f", "-o", options],
-                          capture_output=True, timeout=60)
-    eq(done.returncode, 32)
-    return done.stderr.decode()
+    code, said = standby.refusal(c, options)
+    eq(code, 32)
+    return said
 
 
 with Claims() as t, TokenCluster(store="memory") as c:

@@ -8,7 +8,6 @@ import subprocess
 import sys
 import urllib.parse
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from features.backups import MIB, tar_of  # noqa: E402
 from kvctl import kvctl  # noqa: E402

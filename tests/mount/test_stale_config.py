@@ -4,7 +4,6 @@ import json
 import pathlib
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters import elastic  # noqa: E402
 from kvtest import Claims, Cluster, Gateway, connect, eq, soon  # noqa: E402

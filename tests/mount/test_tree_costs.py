@@ -13,7 +13,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import TimelessMount, check_costs, check_waste, entered
 from features.writebehind import barrier
 from host.files import fails
-from kvtest import Claims, Cluster, eq, requests_sent, wait_feed
+from kvtest import Claims, Cluster, eq, following, requests_sent
 
 DIRS = [f"d{i:02}" for i in range(40)]
 FILES = ["a", "b", "c"]
@@ -21,9 +21,7 @@ N_KEYS = len(DIRS) * (1 + len(FILES))
 
 
 def mounted(cluster):
-    mount = cluster.mount("a")
-    wait_feed(mount.path, cluster.n)
-    return mount.path
+    return following(cluster.mount("a")).path
 
 
 def messages(call, *args):

@@ -1,5 +1,4 @@
 """copy, remove and the restores keep the rules of a mount: for renames, holders, rights, quotas and times."""
-import json
 import os
 import stat
 import subprocess
@@ -13,7 +12,7 @@ from features.backups import tar_of
 from features.moves import mover
 from features.offsite import keys_of, put, stored
 from features.quotas import set_quota, use
-from features.trees import asking
+from features.trees import asking, refusal, run
 from host.users import ALICE, BOB, acting_as, failure
 from kvctl import kvctl
 from kvtest import soon
@@ -21,14 +20,6 @@ from kvtest import soon
 pytestmark = pytest.mark.root
 TEAM = 61010
 FILES = {"a": b"a", "sub/b": b"b", "sub/c": b"c"}
-
-
-def run(cluster, *args, code=0):
-    return json.loads(kvctl(cluster, "--json", *args, code=code).stdout)
-
-
-def refusal(cluster, *args, code=1):
-    return kvctl(cluster, *args, code=code, stdin=subprocess.DEVNULL).stderr.decode()
 
 
 def plant(top):

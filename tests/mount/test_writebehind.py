@@ -10,7 +10,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl
-from kvtest import KVFS, Claims, eq, meanwhile, soon, wait_feed, wait_until, with_steady_feed
+from kvtest import KVFS, Claims, eq, following, meanwhile, soon, wait_until, with_steady_feed
 from clusters.costs import entered
 from clusters.tokens import TokenCluster
 from host.users import failure
@@ -21,9 +21,7 @@ MIB = 1 << 20
 
 
 def mount(name, *options):
-    mounted = c.mount(name, ["writebehind", f"subdir={name}", *options])
-    wait_feed(mounted.path, c.n)
-    return mounted
+    return following(c.mount(name, ["writebehind", f"subdir={name}", *options]))
 
 
 def http(method, name, body=None):

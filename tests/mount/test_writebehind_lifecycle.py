@@ -13,8 +13,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from failures.crashes import Git, Rsync, Tar
 from failures.outages import outage
-from kvtest import (KVFS, ROOT, Claims, Cluster, Mount, eq, is_frozen, is_mounted, need_root, soon, wait_feed,
-                    wait_until)
+from kvtest import KVFS, ROOT, Claims, Cluster, Mount, eq, following, is_frozen, is_mounted, need_root, soon, wait_until
 from ports import free_ports
 from host.users import failure
 from features.writebehind import barrier, unstored
@@ -27,9 +26,7 @@ PORT = free_ports()
 
 def mount(name, *options):
     """Nothing is stored without a barrier."""
-    mounted = c.mount(name, ["writebehind", "writeback=600", *options])
-    wait_feed(mounted.path, c.n)
-    return mounted
+    return following(c.mount(name, ["writebehind", "writeback=600", *options]))
 
 
 def start(cluster, name, options):

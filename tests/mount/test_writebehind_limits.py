@@ -9,9 +9,9 @@ import subprocess
 import pytest
 
 from clusters.disks import SmallDiskCluster
-from host.files import append
+from host.files import append, replace
 from kvctl import kvctl
-from kvtest import KVFS, ROOT, SHORT_TIMEOUT, not_on, soon, wait_feed, wait_until
+from kvtest import KVFS, ROOT, SHORT_TIMEOUT, following, not_on, soon, wait_feed, wait_until
 from host.users import failure
 from features.writebehind import barrier, contents, unstored
 
@@ -33,9 +33,7 @@ def there(make_mount):
 @pytest.fixture
 def mount(cluster, make_mount):
     """A write-behind mount that only barriers flush."""
-    mounted = make_mount("writebehind", "writeback=600")
-    wait_feed(mounted.path, cluster.n)
-    return mounted
+    return following(make_mount("writebehind", "writeback=600"))
 
 
 @pytest.fixture
@@ -55,11 +53,6 @@ def create(path, size):
     barrier(path.parent)
     path.with_suffix(".dir").mkdir()
     return data
-
-
-def replace(path, data):
-    path.with_suffix(".new").write_bytes(data)
-    path.with_suffix(".new").rename(path)
 
 
 def copy_of(path):

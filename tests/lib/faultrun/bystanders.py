@@ -9,6 +9,7 @@ import threading
 import time
 from xml.etree import ElementTree
 
+from features.keys import entries
 from kvtest import Threads, eq, soon, wait_until
 from clusters.s3 import MIB, Client, md5_etag, texts
 from features.watching import Watch
@@ -81,12 +82,7 @@ class Expirer(Bystander):
             assert self.clocks_have_jumped or time.monotonic() >= self.expiring[key], f"{key} went early"
 
     def listed(self):
-        found, after = {}, ""
-        while after is not None:
-            page = self.world.http("GET", f"/kv?prefix={self.FOLDER}&start_after={after}", node=GATE).json()
-            found.update((entry["key"], entry.get("expires")) for entry in page["keys"])
-            after = page.get("next")
-        return found
+        return {entry["key"]: entry.get("expires") for entry in entries(self.world, self.FOLDER, GATE)}
 
     def overdue(self):
         """Most clocks may have been ahead together, which dates a key in the future for good."""

@@ -1,6 +1,5 @@
 """world.py - the cluster of a fault run: nodes, a gateway and mounts, on machines whose networks, wall clocks and
 processes can be disturbed (nemesis.py)."""
-import subprocess
 
 from clusters.clocks import WALL_CLOCK, WallClocks
 from clusters.disks import SHIM
@@ -13,7 +12,6 @@ N_SPARES = 2  # machines for nodes that are added
 GATE = 0  # the gateway's number among the processes of the cluster
 # Short enough to scrub, drop tombstones and collect blocks during a run; tombstones still outlive any message under way.
 REPAIR_OPTIONS = ("--scrub-period", "5", "--tombstone-age", "15", "--block-lease", "4", "--clock-wait", "1")
-REPAIRS = "--clock-wait" in subprocess.run([KVNODE, "--help"], capture_output=True, text=True, check=False).stdout
 
 
 class World(Cluster):
@@ -23,7 +21,7 @@ class World(Cluster):
         self.machines, self.clocks = machines, None
         self.running = set(range(1, n + 1))  # the nodes, but for faults
         hosts = {i: machines[self.machine_of(i)].address for i in [GATE, *range(1, n + N_SPARES + 1)]}
-        super().__init__(n=n, start=False, hosts=hosts, args=REPAIR_OPTIONS if REPAIRS else ())
+        super().__init__(n=n, start=False, hosts=hosts, args=REPAIR_OPTIONS)
         self.keep_always, self.keep = self.keep, True  # until the run has succeeded
         self.clocks = WallClocks(self.dir)
         try:

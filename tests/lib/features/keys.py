@@ -17,6 +17,23 @@ def delete(cluster, *keys):
         eq(cluster.http("DELETE", f"/kv/{key}").status, 204)
 
 
+def entries(cluster, prefix="", node=1):
+    """Returns all pages of a listing."""
+    found, after = [], ""
+    while after is not None:
+        response = cluster.http("GET", f"/kv?prefix={prefix}&limit=1000&start_after={after}", node=node)
+        assert response.status == 200, response
+        page = response.json()
+        found += page["keys"]
+        after = page.get("next")
+    return found
+
+
+def keys_below(cluster, prefix="", node=1):
+    """Returns the keys without the prefix."""
+    return [entry["key"].removeprefix(prefix) for entry in entries(cluster, prefix, node)]
+
+
 def replicated(cluster, *keys):
     """Waits for the repair, and checks that all replicas of each key have the same copy, or none. Returns its bytes."""
     cluster.wait("repaired")

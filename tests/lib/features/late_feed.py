@@ -1,16 +1,14 @@
 """late_feed.py - mounts that hear late of what others have changed."""
 import rig
 from features.keys import get
-from kvtest import Mount, soon, wait_feed
+from kvtest import Mount, following, soon
 from ports import free_ports
 
 
 def late_mount(cluster, stack, *options):
     """Returns a mount whose change feed is live, and rig.FEED_DELAY_S late."""
     proxy = stack.enter_context(rig.Proxy(cluster, free_ports()))
-    mount = stack.enter_context(Mount(proxy.config_path, cluster.dir / "late", options))
-    wait_feed(mount.path, cluster.n)
-    return mount
+    return following(stack.enter_context(Mount(proxy.config_path, cluster.dir / "late", options)))
 
 
 def await_reports(cluster, mountpoint, key="sentinel"):

@@ -11,7 +11,7 @@ def stand_by(cluster, name, options, prefix=()):
     mount = Mount(cluster.config_path, cluster.dir / name, [*options, "exclusive=wait"], start=False, prefix=prefix)
     cluster.mounts.append(mount)
     mount.spawn()
-    mount.wait_logged("waiting-for-tree", LIMIT_S)
+    mount.wait_logged("waiting-for-tree")
     assert not is_mounted(mount.path)
     return mount
 

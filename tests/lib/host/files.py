@@ -3,6 +3,7 @@ import contextlib
 import ctypes
 import errno
 import os
+import stat
 
 from kvtest import eq
 
@@ -35,6 +36,12 @@ def append(path, data):
         f.write(data)
 
 
+def replace(path, data):
+    draft = path.with_suffix(".new")
+    draft.write_bytes(data)
+    draft.rename(path)
+
+
 def syscall(*args):
     if (result := libc.syscall(*(ctypes.c_long(arg) if isinstance(arg, int) else arg for arg in args))) < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
@@ -44,6 +51,10 @@ def syscall(*args):
 def fallocate(fd, mode, offset, length):
     if libc.fallocate(fd, mode, ctypes.c_long(offset), ctypes.c_long(length)) != 0:
         raise OSError(ctypes.get_errno(), "fallocate")
+
+
+def mode_of(path):
+    return stat.S_IMODE(os.stat(path).st_mode)
 
 
 def times(file):
