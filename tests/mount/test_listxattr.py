@@ -4,7 +4,8 @@ import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, requests_sent, wait_until, with_steady_feed
+from clusters.costs import TimelessMount
+from kvtest import Claims, Cluster, eq, following, requests_sent, wait_until
 
 LIMIT_S = 30
 EACH = 60
@@ -19,18 +20,17 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
     tagged = {name: ["user.tag"] for name in ("value0", "implicit0", "file0", "dir0")}
     for name in tagged:
         os.setxattr(writer / name, "user.tag", b"1")
-    reader = c.mount("reader").path
-
-    def long_listing():
-        before = requests_sent(reader)
-        eq({p.name: names for p in reader.iterdir() if (names := os.listxattr(p))}, tagged)
-        return requests_sent(reader) - before
 
     with t.claim("a first long listing finds all attributes without a request per entry"):
-        requests = with_steady_feed(reader, c.n, long_listing)
+        counted = TimelessMount(c, "counted").path
+        before = requests_sent(counted)
+        eq({p.name: names for p in counted.iterdir() if (names := os.listxattr(p))}, tagged)
+        requests = requests_sent(counted) - before
         assert requests < EACH, f"{requests} requests"
 
     with t.claim("a new attribute is listed at once by its own mount, and reaches the others"):
+        reader = following(c.mount("reader")).path
+        eq({p.name: names for p in reader.iterdir() if (names := os.listxattr(p))}, tagged)
         for kind in ("value", "implicit", "file", "dir"):
             os.setxattr(reader / f"{kind}1", "user.own", b"1")
             eq(os.listxattr(reader / f"{kind}1"), ["user.own"])
