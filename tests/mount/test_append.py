@@ -148,7 +148,7 @@ with Claims() as t, Cluster(config={"max_value_size": 8 << 20}) as c:
             else:
                 (b / "f.new").write_bytes(b"other")
                 os.rename(b / "f.new", b / "f")
-            code = 0 if how == "moved away" else "ESTALE"
+            code = None if how == "moved away" else "ESTALE"
             eq((failure(os.fsync, fd), os.pread(fd, 9, 0)), (code, b"Nld"), how)
             eq(failure(os.close, fd), code, how)
             left = {name: (b / name).read_bytes() for name in ("f", "g") if (b / name).exists()}

@@ -131,7 +131,8 @@ def identity(t, m, n, tag, has_feed):
                 wait_until(lambda: len(made) > 3 * i, 60, "files are made")
                 os.rename(n / f"{tag}-race{i}", n / f"{tag}-race{i + 1}")
         os.close(fd)
-        soon(lambda: sorted(k.rstrip("/") for k in keys_below(c, f"{tag}-race")), sorted(["5"] + [f"5/{k}" for k in made]))
+        soon(lambda: sorted(k.rstrip("/") for k in keys_below(c, f"{tag}-race")),
+             sorted(["5"] + [f"5/{k}" for k in made]))
 
 
 def old_or_new(folder):
@@ -215,7 +216,8 @@ with Claims() as t, Cluster(fsync="never", args=["--open"]) as c:  # ALICE lists
                 names = [look.result() for look in looks]
             eq((names[0], names[-1], len(names) > 8), ("old", "new", True))
             for step, name in enumerate(names, 1):
-                soon(lambda: keys_below(c, f"kill{step}/"), ["", *(f"{name}/{k}" for k in ("", "1", "2", "sub/", "sub/3"))])
+                soon(lambda: keys_below(c, f"kill{step}/"),
+                     ["", *(f"{name}/{k}" for k in ("", "1", "2", "sub/", "sub/3"))])
 
         with t.claim("after a kill at any step of an exchange with a file, both are swapped or neither is"):
             steps = list(itertools.takewhile(lambda step: kill_exchange_at(step, f"swap{step}"), itertools.count(1)))

@@ -8,6 +8,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from features.keys import keys_below
 from kvtest import Claims, Cluster, eq, soon, together, wait_until
 
 N = int(os.environ.get("RENAME_FILES", "120"))
@@ -17,18 +18,6 @@ SEED = int(os.environ.get("KVTEST_SEED", str(random.SystemRandom().randrange(1 <
 def contents():
     """The contents of each file of the tree, by its path there."""
     return {f"{('', 'sub/', 'sub/deep/')[i % 3]}f{i}": b"%d" % i * (i % 50 * 100 + 1) for i in range(N)}
-
-
-def keys_below(c, prefix):
-    keys, after = [], ""
-    while True:
-        response = c.http("GET", f"/kv?prefix={prefix}&limit=1000&start_after={after}")
-        assert response.status == 200, response.body
-        page = response.json()
-        keys += [k["key"] for k in page["keys"]]
-        if not page.get("next"):
-            return keys
-        after = page["next"]
 
 
 def make_tree(m, want):
