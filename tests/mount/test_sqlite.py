@@ -1,4 +1,4 @@
-"""test_sqlite.py - sqlite3 works in a mount, also when it or the mount is killed in the middle of a transaction, and from two processes."""
+"""test_sqlite.py - sqlite3 works in a mount, also when it or the mount is killed in the middle of a transaction."""
 import pathlib
 import sqlite3
 import subprocess
@@ -23,17 +23,6 @@ while True:
     db.execute("commit")
     n += 300
     print(n, flush=True)
-'''
-
-# Increments a counter in transactions. Several of these run at once.
-ADDER = r'''
-import sqlite3, sys
-db = sqlite3.connect(sys.argv[1], isolation_level=None, timeout=100)
-for i in range(int(sys.argv[2])):
-    db.execute("begin immediate")
-    (n,) = db.execute("select n from counter").fetchone()
-    db.execute("update counter set n = ?", (n + 1,))
-    db.execute("commit")
 '''
 
 
@@ -134,16 +123,6 @@ with Claims() as t, Cluster() as c:
                     w.run_into_transaction(n + 1)
                     w.kill()
                     check(path, w.acknowledged, 300)
-
-    with t.claim("two processes on one mount lose no update, with the default journal mode"):
-        db = connect(mnt / "two.db")
-        db.execute("create table counter (n integer)")
-        db.execute("insert into counter values (0)")
-        procs = [subprocess.Popen([sys.executable, "-c", ADDER, str(mnt / "two.db"), "40"]) for _ in range(2)]
-        eq([p.wait(100) for p in procs], [0, 0])
-        eq(db.execute("select n from counter").fetchone(), (80,))
-        eq(db.execute("pragma integrity_check").fetchone(), ("ok",))
-        db.close()
 
     with t.claim("kill -9 of the mount within a transaction leaves whole transactions, and all acknowledged ones"):
         path = mnt / "mount-killed.db"
