@@ -10,7 +10,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from failures.outages import outage
-from kvtest import Claims, Cluster, Threads, eq, soon, wait_until
+from kvtest import KVFS, Claims, Cluster, Threads, eq, soon, wait_until
 
 LIMIT_S = 20
 
@@ -46,7 +46,7 @@ with Claims() as t, Cluster(fsync="never") as c:
             eq((".kvfs" in r.stdout, r.stderr), (False, ""), command)
 
     with t.claim("version, config and status describe the program, the cluster and the mount"):
-        eq(run("cat", k / "version").stdout, run(os.environ.get("KVFS", "build/fs/kvfs"), "--version").stdout.split()[1] + "\n")
+        eq(run("cat", k / "version").stdout, run(KVFS, "--version").stdout.split()[1] + "\n")
         eq({f: c.config[f] for f in ("nodes", "replication_factor")}.items() <= json.loads(cat(k / "config")).items(), True)
         s = json.loads(cat(k / "status"))
         soon(lambda: [(n["id"], n["addr"], n["alive"]) for n in m.status()["nodes"]],
@@ -54,7 +54,7 @@ with Claims() as t, Cluster(fsync="never") as c:
         eq((s["mountpoint"], s["pid"], s["ring"]["total_vnodes"]), (str(m.path), platforms.pid_of_kvfs(m), 300))
 
     with t.claim("kvfs accepts the config that another mount shows"):
-        r = run(os.environ.get("KVFS", "build/fs/kvfs"), k / "config", c.dir / "nowhere")
+        r = run(KVFS, k / "config", c.dir / "nowhere")
         eq("nowhere" in r.stderr, True, r.stderr)
 
     with t.claim("status names the files that are not stored yet"):
@@ -149,7 +149,7 @@ with Claims() as t, Cluster(fsync="never") as c:
                 os.fsync(fd)
             dirty, = json.loads(cat(k / "status"))["files"]["dirty"]
             eq((dirty["key"], dirty["last_error"]), ("unstored", "Host is down"))
-        wait_until(lambda: all(n["alive"] for n in json.loads(cat(k / "status"))["nodes"]), LIMIT_S, "the nodes are back")
+        m.wait_alive(*c.nodes())
         os.close(fd)
         c.kill9()
         for name in ("version", "status", "metrics", "config", "replicas/user:42"):
@@ -157,7 +157,7 @@ with Claims() as t, Cluster(fsync="never") as c:
 
     with t.claim("the log has one line when a node goes down, and one when it is back"):
         c.start()
-        wait_until(lambda: all(n["alive"] for n in json.loads(cat(k / "status"))["nodes"]), LIMIT_S, "the nodes are back")
+        m.wait_alive(*c.nodes())
         from_here = wait_until(lambda: (log := m.log()).count(" node-down ") == log.count(" node-up ") and len(log),
                                LIMIT_S, "the log says so")
         c.kill9(2)

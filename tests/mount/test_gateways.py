@@ -205,7 +205,7 @@ def late_mount(t, c):
         finally:
             eq(subprocess.run(["fusermount3", "-u", c.dir / "daemon"], check=False).returncode, 0)
         c.start(3)
-        wait_until(lambda: rows(m)["node-3"]["alive"], SEEN_LIMIT_S, "the mount reports node-3 as back")
+        m.wait_alive(3)
         assert rows(m)["node-3"]["since"].startswith("20"), rows(m)
 
 

@@ -50,7 +50,7 @@ with Claims() as t, SecuredCluster(3, fsync="never", start=False) as c:
         for i in c.nodes():
             eq(c.stop(i), [0])
             c.start(i)
-            wait_until(lambda: all(n["alive"] for n in m.status()["nodes"]), 30, "the mount sees all nodes")
+            m.wait_alive(*c.nodes())
 
     with t.claim("a client with TLS explains a cluster without"):
         assert "TLS handshake failed" in refused_mount(c, tls={"ca_file": "ca.pem"})
