@@ -18,6 +18,8 @@ import pytest
 import elapsed
 import kvtest
 import platforms
+from host.browser import chromium
+from ports import free_ports
 
 LOG_TAIL_LINES = 25
 CLUSTERS = pytest.StashKey()
@@ -66,6 +68,12 @@ def stack(make_mount):
     """Closes files and ends programs before the mounts go."""
     with contextlib.ExitStack() as made:
         yield made
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium(free_ports()) as started:
+        yield started
 
 
 def pytest_sessionstart():

@@ -9,7 +9,7 @@ from clusters.aging import DAY_S, AgingCluster
 from clusters.clocks import WallClocks
 from host.install_target import OWN_NETWORK, Machine
 from kvctl import kvctl
-from kvtest import eq, wait_until
+from kvtest import eq
 from clusters.secured import SecuredCluster
 
 NAMES = "node-1", "client"
@@ -45,5 +45,5 @@ def check_renewals(release):
             (c.dir / name).write_text(files[name])
         c.set_day(day)
         c.start(wait=False)
-        wait_until(lambda: " listening " in c.log(1), 30, "the node starts")
+        c.wait_logged(1, " listening ")
         assert c.is_accepted_on(day) and c.served() in files["node-1.key"]

@@ -3,10 +3,9 @@ import contextlib
 from unittest import mock
 
 import archive
-import dataset
 import kubelet
-import mixed
 import provisioning
+from dataset import single_node
 from fake_kube import CLAIMS, VOLUMES
 from kubelet import MANY, ONCE, SHORT_LEASE, Volume, Worker, crash, write_durably
 from kvtest import eq, unavailable
@@ -18,12 +17,6 @@ CLAIM_MODES = {"once": ("ReadWriteOnce", ONCE), "many": ("ReadWriteMany", MANY)}
 
 def has_ledger(release):
     return release.is_at_least("0.7.0")
-
-
-@contextlib.contextmanager
-def open_cluster(old_build=None):
-    with dataset.fixed_ports(PORT), mixed.Mixed(old_build, base_port=PORT, n=1, rf=1, start=False) as c:
-        yield c
 
 
 @contextlib.contextmanager
@@ -40,7 +33,7 @@ def write(release):
     """Leaves two volumes whose worker has died, and each kind of record in the ledger."""
     build = release.build(PLUGIN, PROVISIONER)
     old_kvfs = "--kvfs", build / "fs/kvfs"
-    with (open_cluster(build) as c, mock.patch.object(provisioning, "PROVISIONER", build / PROVISIONER),
+    with (single_node(PORT, build) as c, mock.patch.object(provisioning, "PROVISIONER", build / PROVISIONER),
           provisioning.Site(c) as site):
         c.start()
         site.start(*old_kvfs)

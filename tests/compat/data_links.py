@@ -1,14 +1,13 @@
 """What format 3 can store beyond dataset.py: links, ACLs, snapshots, expiries, S3 objects and uploads."""
 import contextlib
 import itertools
-import json
 import os
 import subprocess
 import types
 
 import dataset
 import mixed
-from kvctl import kvctl
+from kvctl import kvctl, run
 from kvtest import eq, soon
 from host.renames import EXCHANGE, renameat2
 from clusters.s3 import MIB, Client, ServesS3, crc32, md5_etag, texts
@@ -55,7 +54,7 @@ class Links(dataset.DataSet):
         dataset.populate(c)
         with c.old_kvctl():
             c.create("team", "--prefix", "data/team/")
-            created = json.loads(kvctl(c, "--json", "token", "create", "s3", "--s3").stdout)
+            created = run(c, "token", "create", "s3", "--s3")
             credentials = [created["access_key"], created["secret_key"]]
             upload = write_objects(c.s3(credentials))
             eq(c.http("PUT", f"/kv/data/http/expiring?ttl={TEN_YEARS_S}", b"for years").status, 201)

@@ -1,10 +1,10 @@
 """What 0.4 can store beyond data_links.py: quotas, CORS rules and a write-behind journal."""
-import json
 import os
 
 import dataset
+from clusters.keys import list_keys
 from data_links import Links
-from kvctl import kvctl
+from kvctl import kvctl, run
 from kvtest import Threads, eq, soon, wait_until
 from host.users import failure
 from features.writebehind import barrier
@@ -74,7 +74,7 @@ class KilledNodes(Quotas):
 
 
 def describe_quotas(c):
-    return {row["prefix"]: row for row in json.loads(kvctl(c, "--json", "quota", "list").stdout)["quotas"]}
+    return {row["prefix"]: row for row in run(c, "quota", "list")["quotas"]}
 
 
 def change_tree(c, mount_with, tree):
@@ -111,7 +111,7 @@ def abandon_batch(c, mount_with, tree):
 
 def check_batch(c, tree):
     def names():
-        keys = [entry["key"] for entry in c.http("GET", f"/kv?prefix={tree}/").json()["keys"]]
+        keys = list_keys(c, f"prefix={tree}/")
         return {key.removeprefix(f"{tree}/") for key in keys if not key.endswith("/")}
 
     soon(lambda: names() ^ AFTER_BATCH.keys(), set())

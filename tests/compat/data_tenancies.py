@@ -4,7 +4,7 @@ import json
 import os
 
 from data_quotas import KilledNodes
-from dataset import error_of
+from host.users import failure
 from kvtest import eq
 
 TREE = "held"
@@ -20,7 +20,7 @@ class Tenancies(KilledNodes):
         os.write(fd, b"the holder's")
         os.fsync(fd)
         with c.old_mount("bystander") as bystander, open(bystander.path / TREE / "locked") as f:
-            eq(error_of(fcntl.flock, f, TRY_LOCK), "EAGAIN")  # now the lock is published
+            eq(failure(fcntl.flock, f, TRY_LOCK), "EAGAIN")  # now the lock is published
             expected["trees"] = describe_trees(bystander)
         holder.kill9()
         os.closerange(fd, fd + 1)  # ignores the error of the dead mount

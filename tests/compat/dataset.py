@@ -1,6 +1,5 @@
 """The keys and files that every release can store, descriptions of them as JSON, and the base of all data sets."""
 import contextlib
-import errno
 import fcntl
 import hashlib
 import lzma
@@ -68,15 +67,6 @@ def write_files(mount):
     os.mkfifo(top / "fifo")
     (top / "removed").write_bytes(b"gone")
     (top / "removed").unlink()
-
-
-def error_of(call, *args):
-    """Returns the name of the call's errno, or None."""
-    try:
-        call(*args)
-    except OSError as e:
-        return errno.errorcode[e.errno]
-    return None
 
 
 def digest(data):
@@ -166,6 +156,13 @@ def fixed_ports(base):
             path = pathlib.Path(tempfile.gettempdir()) / f"kvfs-{os.geteuid()}-ports-{base}.lock"
             fcntl.flock(stack.enter_context(open(path, "w")), fcntl.LOCK_EX)
         yield
+
+
+@contextlib.contextmanager
+def single_node(port, old_build=None):
+    """Yields a cluster of one node that has not started."""
+    with fixed_ports(port), mixed.Mixed(old_build, n=1, rf=1, base_port=port, start=False) as c:
+        yield c
 
 
 class DataSet:

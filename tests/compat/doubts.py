@@ -7,8 +7,8 @@ import archive
 import dataset
 import mixed
 from clusters.clocks import WallClocks
-from failures.doubtful_logs import KEYS, assert_only_the_tail_is_lost, damage_last_write, fill, health
-from kvtest import eq, soon, wait_until
+from failures.doubtful_logs import KEYS, assert_only_the_tail_is_lost, damage_last_write, fill
+from kvtest import eq, soon
 
 PORT = 32400
 YEAR_S = 365 * 86400
@@ -27,10 +27,6 @@ class Clocked(mixed.Mixed):
         return (self.clocks.prefix(name) if name in self.clocks.off else []) + super().command(i, extra)
 
 
-def wait_for_health(c, text):
-    wait_until(lambda: text in health(c, 1), 30, f"/health of node-1 says {text}")
-
-
 class OnlyCopy:
     """The file `in-doubt`. The release has dropped the flaw of the log, so only that file tells of it."""
     shape = {"n": 1, "rf": 1}
@@ -40,13 +36,13 @@ class OnlyCopy:
         fill(c)
         damage_last_write(c, 1)
         c.start(wait=False)
-        wait_for_health(c, "--accept-data-loss")
+        c.wait_health(1, 503, "--accept-data-loss")
         eq(c.stop(), [0])
         assert (c.data_dir(1) / "in-doubt").exists()
 
     def check(self, c):
         c.start(wait=False)
-        wait_for_health(c, "--accept-data-loss")
+        c.wait_health(1, 503, "--accept-data-loss")
         eq(c.http("GET", f"/kv/{KEYS[0]}").status, 503)
         eq(c.stop(), [0])
         assert_only_the_tail_is_lost(c)
@@ -62,12 +58,12 @@ class Replica:
         c.kill9(3)
         damage_last_write(c, 1)
         c.start(1, 3, wait=False)
-        wait_for_health(c, "waits for node-2")
+        c.wait_health(1, 503, "waits for node-2")
         c.kill9()
 
     def check(self, c):
         c.start(1, 3, wait=False)
-        wait_for_health(c, "waits for node-2")
+        c.wait_health(1, 503, "waits for node-2")
         c.start(2)
         c.wait("started", nodes=[1])
         assert c.replica(1, KEYS[0])[2].startswith(b"new-value")

@@ -8,7 +8,6 @@ from unittest import mock
 
 import archive
 import dataset
-import mixed
 from features import offsite
 from features.offsite import LIMIT_S, Proxy, Repository
 from kvtest import eq
@@ -23,7 +22,7 @@ RESTORE = "restore", "--path=team", "--into=back"
 @contextlib.contextmanager
 def site(old_build=None):
     """Yields a cluster that has not started, and an empty repository."""
-    with dataset.fixed_ports(PORT), mixed.Mixed(old_build, n=1, rf=1, base_port=PORT, start=False) as c:
+    with dataset.single_node(PORT, old_build) as c:
         shutil.rmtree(VAULT, ignore_errors=True)
         VAULT.mkdir(0o700)
         try:

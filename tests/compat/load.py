@@ -3,6 +3,7 @@ import contextlib
 import os
 import threading
 
+from clusters.keys import list_keys
 from dataset import MIB, pattern
 from kvtest import Threads, eq, wait_until
 from workloads.lockers import Lockers
@@ -29,7 +30,7 @@ def key_client(c, name, node):
             deleted = c.http("DELETE", path, headers={"If-Match": "*"}, node=via)
         eq(deleted.status, 204)
         eq(c.http("POST", f"/kv/{name}/log?append", b"%d;" % n, node=via).status // 100, 2)
-        eq([k["key"] for k in c.http("GET", f"/kv?prefix={name}/", node=via).json()["keys"]], [f"{name}/log"])
+        eq(list_keys(c, f"prefix={name}/", node=via), [f"{name}/log"])
     return step
 
 

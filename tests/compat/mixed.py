@@ -6,12 +6,12 @@ from unittest import mock
 import kvctl
 import kvtest
 from clusters.kvredis import RedisCluster
-from kvtest import Cluster, eq, soon, wait_until
+from kvtest import Cluster, eq, soon
 from clusters.tokens import TokenCluster, bearer
 
 
 def own_status(c, i):
-    return next(n for n in c.http("GET", "/status", node=i).json()["nodes"] if n.get("self"))
+    return next(n for n in c.status(i)["nodes"] if n.get("self"))
 
 
 def formats(c):
@@ -25,10 +25,6 @@ def wait_cluster_id(c):
     ids = {own_status(c, i)["cluster_id"] for i in c.nodes()}
     eq(len(ids), 1, "cluster ids")
     return ids.pop()
-
-
-def wait_logged(c, i, text):
-    wait_until(lambda: text in c.log(i).rsplit("--- start", 1)[-1], 60, f"node-{i} logs {text}")
 
 
 def kvctl_of(build):

@@ -1,16 +1,14 @@
 """Stores that pass between a release built on Debian 13, whose RocksDB is newer, and the programs under test.
 
 The cluster has one node, so no repair can hide what its store has lost."""
-import contextlib
 import os
 import pathlib
 import shlex
 import subprocess
 
 import archive
-from dataset import fixed_ports, pattern
+from dataset import pattern, single_node
 from kvtest import ROOT, eq
-from mixed import Mixed
 
 PORT = 32400
 ENDINGS = "stopped", "killed"
@@ -73,15 +71,9 @@ def rocksdb_version(c):
     return tuple(map(int, version.split(".")))
 
 
-@contextlib.contextmanager
-def fixture_cluster(old_build=None):
-    with fixed_ports(PORT), Mixed(old_build, n=1, rf=1, base_port=PORT, start=False) as c:
-        yield c
-
-
 def write(release):
     for ending in ENDINGS:
-        with fixture_cluster() as c:
+        with single_node(PORT) as c:
             c.old_build = build_on_debian_13(release, c.dir)
             for number in range(FIXTURE_ROUNDS):
                 c.start()

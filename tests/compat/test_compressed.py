@@ -4,6 +4,7 @@ import pytest
 import archive
 import compressed
 from cases import with_data_of, with_previous_release
+from dataset import single_node
 from features.compression import MIB, saved, text, wait_compressed
 from kvtest import wait_until
 from mixed import Mixed
@@ -14,7 +15,7 @@ SIZE = 5 * MIB
 @with_data_of(lambda release: compressed in release.extras)
 @pytest.mark.parametrize("options", [[], ["--compress", "off"]], ids=["on", "off"])
 def test_the_fixture_opens_whole(release, options):
-    with compressed.fixture_cluster() as c:
+    with single_node(compressed.PORT) as c:
         archive.restore(c, release.commit, compressed.STORE)
         assert (c.data_dir(1) / "compress").exists()
         assert any(b"ZSTD" in table.read_bytes() for table in c.data_dir(1).rglob("*.sst"))

@@ -1,7 +1,6 @@
 """kvnode --upgrade converts the stores of formats 1 and 2, and nothing else runs them. Needs no released program."""
 import json
 import re
-import subprocess
 import tarfile
 
 import pytest
@@ -14,7 +13,7 @@ from cases import with_data_of
 from clusters import elastic
 from features import wire
 from kvctl import kvctl
-from kvtest import ROOT, need_fuse, soon
+from kvtest import ROOT, need_fuse
 from release import RELEASES
 
 WIDE = with_data_of(lambda release: wide_rings in release.extras, stores=lambda _: mixed.CLUSTERS)
@@ -25,12 +24,6 @@ def wide(make_cluster, release, store):
     """A stopped cluster on the release's stores, and the description of its keys."""
     c = make_cluster(mixed.CLUSTERS[store], n=wide_rings.N_NODES, start=False)
     return c, wide_rings.restore(c, release, store)
-
-
-def refusal(c, *options):
-    done = subprocess.run(c.command(1, options), capture_output=True, text=True, timeout=60, check=False)
-    assert done.returncode == 1, done
-    return done.stderr
 
 
 def check_whole(c, expected, name):
@@ -47,7 +40,8 @@ def test_directories_without_parent_records_are_found_at_every_stage(wide):
     c.start(extra=["--upgrade"])
     cluster_id = mixed.wait_cluster_id(c)
     check_whole(c, expected, "at-once")
-    soon(lambda: {(s["epoch"], s["phase"]) for s in (elastic.status(c, i) for i in c.nodes())}, {(3, "stable")}, 120)
+    for i in c.nodes():
+        elastic.wait_status(c, i, epoch=3, phase="stable")
     check_whole(c, expected, "indexed")
 
     c.stop()
@@ -65,11 +59,11 @@ def test_directories_without_parent_records_are_found_at_every_stage(wide):
 @WIDE
 def test_an_old_store_needs_the_option_and_its_own_ring(wide, release):
     c, expected = wide
-    assert re.search(f"is in format {release.format}. Stop all nodes.* --upgrade", refusal(c))
+    assert re.search(f"is in format {release.format}. Stop all nodes.* --upgrade", c.refused_start(1))
     c.config_path.write_text(json.dumps({**c.config, "replication_factor": 2}))
-    assert "has another ring than this store's data" in refusal(c, "--upgrade")
+    assert "has another ring than this store's data" in c.refused_start(1, "--upgrade")
     c.config_path.write_text(json.dumps(c.config))
-    assert f"is in format {release.format}" in refusal(c)
+    assert f"is in format {release.format}" in c.refused_start(1)
     c.start(extra=["--upgrade"])
     dataset.compare(dataset.describe_keys(c), expected["keys"])
 

@@ -6,7 +6,8 @@ import pytest
 
 import archive
 from cases import with_data_of
-from csi_driver import CLAIM_MODES, has_ledger, open_cluster, running_worker
+from csi_driver import CLAIM_MODES, PORT, has_ledger, running_worker
+from dataset import single_node
 from fake_kube import CLAIMS, NAMESPACE, VOLUMES
 from kubelet import ONCE, SHORT_LEASE, Volume, crash, write_durably
 from kvtest import need_fuse, soon
@@ -19,7 +20,7 @@ pytestmark = [pytest.mark.root, with_data_of(has_ledger)]
 def site(release):
     """Its provisioner has not started yet."""
     need_fuse()
-    with open_cluster() as c, Site(c) as made:
+    with single_node(PORT) as c, Site(c) as made:
         archive.restore(c, release.commit, "csi")
         c.start()
         for kind in CLAIMS, VOLUMES:

@@ -25,12 +25,6 @@ def stopped_node(make_cluster, store, **arguments):
     return c
 
 
-def refusal(c, *options):
-    ended = subprocess.run(c.command(1, options), capture_output=True, text=True, timeout=60, check=False)
-    assert ended.returncode == 1, ended.stderr
-    return ended.stderr
-
-
 def contents(c):
     files = {path: path.is_file() and path.read_bytes() for path in c.data_dir(1).rglob("*")}
     redis = getattr(c, "redis", {}).values()
@@ -43,7 +37,7 @@ def test_an_unknown_feature_is_refused_before_anything_changes(make_cluster, sto
     use_later_feature(c)
     before = contents(c)
     for options in [], ["--upgrade"], ["--separate"], ["--reinstate"], ["--accept-data-loss"]:
-        assert LACKS in refusal(c, *options)
+        assert LACKS in c.refused_start(1, *options)
         assert contents(c) == before, options
 
 
@@ -53,8 +47,9 @@ def test_such_a_store_is_neither_set_aside_nor_salvaged(make_cluster):
     (c.data_dir(1) / "only-copy").write_text("no\n")
     (c.data_dir(1) / "db/CURRENT").write_text("what only a later release understands\n")
     before = contents(c)
-    assert LACKS in refusal(c)
-    assert f"{c.data_dir(1)}: {LACKS}" in refusal(make_cluster(n=1, rf=1, start=False), "--salvage", c.data_dir(1))
+    assert LACKS in c.refused_start(1)
+    new = make_cluster(n=1, rf=1, start=False)
+    assert f"{c.data_dir(1)}: {LACKS}" in new.refused_start(1, "--salvage", c.data_dir(1))
     assert contents(c) == before
 
 
@@ -64,7 +59,7 @@ def test_the_previous_release_refuses_a_later_feature(make_cluster, release, sto
     c = stopped_node(make_cluster, store, old_build=release.build())
     use_later_feature(c)
     for options in [], ["--upgrade"]:
-        assert "written by a newer kvnode" in refusal(c, *options)
+        assert "written by a newer kvnode" in c.refused_start(1, *options)
     use_later_feature(c)
     c.check_stores_kept()
 

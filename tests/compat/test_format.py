@@ -6,15 +6,11 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import owners
-from kvtest import Claims, Cluster, Gateway, eq, soon
-from mixed import formats, own_status, wait_cluster_id, wait_logged
+from kvtest import Claims, Cluster, eq, soon
+from mixed import formats, own_status, wait_cluster_id
 
 PORT = 27160
 LARGE = bytes(range(256)) * 1000
-
-
-def gateway(c):
-    return Gateway(c.config_path, PORT + 9, c.dir / "gateway.log")
 
 
 def restore(c, i):
@@ -31,7 +27,7 @@ def start_on_empty_directories(c):
 
 def founding(t):
     with t.claim("a new cluster is in format 3 once healthy; a gateway follows when it is founded anew"):
-        with Cluster(3, PORT, store="memory") as c, gateway(c) as g:
+        with Cluster(3, PORT, store="memory") as c, c.gateway() as g:
             eq(formats(c), [3, 3, 3])
             first = wait_cluster_id(c)
             eq(g.wait_ready().http("PUT", "/kv/k", b"v").status, 201)
@@ -76,7 +72,7 @@ def replacing(t):
 
 def mistaken_start(t):
     with t.claim("after a start on empty directories, the right ones work again; nothing mixes"):
-        with Cluster(3, PORT) as c, gateway(c) as g:
+        with Cluster(3, PORT) as c, c.gateway() as g:
             eq(g.wait_ready().http("PUT", "/kv/k", b"right").status, 201)
             cluster_id = wait_cluster_id(c)
             start_on_empty_directories(c)
@@ -87,7 +83,7 @@ def mistaken_start(t):
                 c.start(i, wait=False)
                 c.wait_ready(i)
                 if i < 3:
-                    wait_logged(c, i, "belongs to another cluster")
+                    c.wait_logged(i, "belongs to another cluster")
                 eq(g.http("GET", "/kv/k").body, value)
             eq(wait_cluster_id(c), cluster_id)
             soon(lambda: [c.replica(i, "k")[2] for i in c.nodes()], [b"right"] * 3)

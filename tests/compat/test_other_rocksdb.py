@@ -4,6 +4,7 @@ import pytest
 import archive
 import other_rocksdb
 from cases import with_data_of, with_previous_release
+from dataset import single_node
 from mixed import Mixed
 from other_rocksdb import ENDINGS, FIXTURE_KEYS, FIXTURE_ROUNDS, change, check, end, rocksdb_version
 
@@ -18,7 +19,7 @@ def has_fixtures(release):
 @with_data_of(has_fixtures)
 @pytest.mark.parametrize("ending", ENDINGS)
 def test_a_store_from_debian_13_opens_whole(release, ending):
-    with other_rocksdb.fixture_cluster() as c:
+    with single_node(other_rocksdb.PORT) as c:
         archive.restore(c, release.commit, f"debian13-{ending}")
         assert rocksdb_version(c) >= (9, 10) and list(c.data_dir(1).rglob("*.sst"))
         for number in FIXTURE_ROUNDS, FIXTURE_ROUNDS + 1:

@@ -144,7 +144,7 @@ def test_the_old_supervisor_replaces_and_stops_new_workers(cluster, old_mount, s
 
 def tenancy_ids(cluster):
     """Returns the ids in the replicas' copies of the tenancy. A mount that takes the tree anew draws another."""
-    status = cluster.http("GET", "/status").json()
+    status = cluster.status()
     read = wire.message(int(status["ring"]["fingerprint"], 16), "READ", TENANCY, "WANT_VALUE", length=1024,
                         cluster=int(status["cluster_id"], 16))
     responses = [cluster.http("POST", "/replica", read, node=i).body for i in cluster.nodes()]

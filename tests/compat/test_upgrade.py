@@ -13,7 +13,7 @@ import kvtest
 import mixed
 from cases import with_previous_release
 from failures import restarts
-from kvctl import kvctl
+from kvctl import kvctl, run
 from kvtest import Threads, need_fuse, soon
 from load import roll_with_open_files
 
@@ -60,7 +60,7 @@ def test_problems_are_found_beside_the_previous_release(make_cluster, release):
 
     c = make_cluster(mixed.Mixed, old_build=release.build())
     c.kill9(3)
-    assert found(json.loads(kvctl(c, "--json", "status", code=5).stdout)) == [("node-3", "down")]
+    assert found(run(c, "status", code=5)) == [("node-3", "down")]
     c.upgrade_node(1)
     soon(lambda: found(c.http("GET", "/problems").json()), [("node-3", "down")])
     assert c.http("GET", "/problems").json()["stopping"][-1].startswith("Do not stop node-1 or node-2")

@@ -1,29 +1,21 @@
 """What changes of a tree leave behind: tombstones that name their author, the deletion log, and an unfinished copy."""
 import contextlib
-import json
 import os
 import subprocess
 
 import archive
-from dataset import fixed_ports
+from dataset import single_node
 from failures.tripwire import Tripwire
 from host.users import acting_as
-from kvctl import kvctl
+from kvctl import kvctl, run
 from kvtest import eq, soon
-from mixed import Mixed
 
 STORE, PORT, UID = "tree-changes", 32700, 1234
 FILES = {name: name.encode() for name in ("first", "sub/stopped-here")}
 
 
-@contextlib.contextmanager
-def fixture_cluster(old_build=None):
-    with fixed_ports(PORT), Mixed(old_build, n=1, rf=1, base_port=PORT, start=False) as c:
-        yield c
-
-
 def deletions(c):
-    events = json.loads(kvctl(c, "--json", "deletions", "--list", "--since=36500d").stdout)["events"]
+    events = run(c, "deletions", "--list", "--since=36500d")["events"]
     return {event["key"]: [event["kind"], event["uid"], event["pid"]] for event in events}
 
 
@@ -37,7 +29,7 @@ def interrupt_copy(c, build):
 
 
 def write(release):
-    with fixture_cluster(release.build()) as c, c.old_kvctl():
+    with single_node(PORT, release.build()) as c, c.old_kvctl():
         c.start()
         c.dir.chmod(0o755)
         with c.old_mount(options=["allow_other"]) as mount:
@@ -58,7 +50,7 @@ def write(release):
 
 
 def check(release):
-    with fixture_cluster() as c:
+    with single_node(PORT) as c:
         archive.restore(c, release.commit, STORE)
         c.start()
         c.check_stores_kept()

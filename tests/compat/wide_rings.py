@@ -4,6 +4,7 @@ Only HTTP has made their directories, so those have no key of their own."""
 import archive
 import dataset
 import mixed
+from clusters.keys import create_all
 from kvtest import eq
 
 N_NODES = 5
@@ -14,8 +15,7 @@ VALUES = {f"{directory}/file": directory.encode() for directory in DIRECTORIES}
 def write(release):
     for store, kind in mixed.CLUSTERS.items():
         with kind(release.build(), n=N_NODES) as c:
-            for key, value in VALUES.items():
-                eq(c.http("PUT", f"/kv/{key}", value).status, 201)
+            create_all(c, VALUES)
             expected = {"keys": dataset.describe_keys(c)}
             eq(c.stop(), [0] * N_NODES)
             archive.save(c, release.commit, f"wide-{store}")

@@ -4,6 +4,7 @@ A test file is a program: `with Claims() as t:` and, inside, one `with t.claim("
 claim. Each claim prints one line, "ok SENTENCE" or "not ok SENTENCE: REASON". The program exits with
 1 if any of them failed.
 """
+import collections
 import concurrent.futures
 import contextlib
 import fcntl
@@ -349,6 +350,15 @@ def metric(text, name):
 # --- a cluster ------------------------------------------------------------------------------------
 
 
+Health = collections.namedtuple("Health", "status text")
+
+
+def flip_bit(path, *offsets):
+    with open(path, "r+b", buffering=0) as f:
+        for at in offsets:
+            os.pwrite(f.fileno(), bytes([os.pread(f.fileno(), 1, at)[0] ^ 1]), at)
+
+
 class Cluster:
     """n nodes on base_port+1 .. base_port+n with data in a temporary folder. Nodes are numbered from 1.
 
@@ -423,11 +433,7 @@ class Cluster:
         """Flips a bit in the middle of the only value of this size at node i, which must have a file of its own."""
         files = [f for f in self.data_dir(i).rglob("*") if f.is_file() and f.stat().st_size == size]
         eq(len(files), 1, f"files of {size} bytes at node-{i}")
-        with open(files[0], "r+b") as f:
-            f.seek(size // 2)
-            byte = f.read(1)
-            f.seek(size // 2)
-            f.write(bytes([byte[0] ^ 1]))
+        flip_bit(files[0], size // 2)
 
     def damage_all(self, size):
         """Does the same at all nodes at once, so that none heals its copy from another."""
@@ -455,6 +461,17 @@ class Cluster:
         if wait:
             self.wait("started")
             time.sleep(max(map(self.discovery_s, which)))
+
+    def restart(self, *which, **how):
+        self.stop(*which)
+        self.start(*which, **how)
+
+    def refused_start(self, i, *options, code=1, **how):
+        """Runs node i, which must exit with this code. Returns what it has said."""
+        done = subprocess.run(self.command(i, options), cwd=self.dir, capture_output=True, text=True, timeout=60,
+                              check=False, **how)
+        eq(done.returncode, code, f"exit code of node-{i}, with {done.stderr}")
+        return done.stderr
 
     def discovery_s(self, i):
         """Returns for how long the node said that it would have clients retry. No event marks the end."""
@@ -484,13 +501,23 @@ class Cluster:
 
     def wait_ready(self, i):
         """For a process that kvctl does not take for a started member, such as a node with another ring."""
-        def ready():
-            self.check_running(i)
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                return self.http("GET", "/health", node=i, timeout=2).status == 200
-            return False
+        self.wait_health(i, 200, limit_s=START_LIMIT_S)
 
-        wait_until(ready, START_LIMIT_S, f"node-{i} answers /health")
+    def health(self, i, timeout=15):
+        """The status is 0 if the node does not respond."""
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            answer = self.http("GET", "/health", node=i, timeout=timeout)
+            return Health(answer.status, answer.body.decode())
+        return Health(0, "")
+
+    def wait_health(self, i, status, *words, limit_s=EVENT_LIMIT_S):
+        """Waits until /health has this status and these words. Returns its text."""
+        def reached():
+            self.check_running(i)
+            got = self.health(i, timeout=2)  # any speed: it asks again
+            return got.status == status and all(word in got.text for word in words) and got.text
+
+        return wait_until(reached, limit_s, f"/health of node-{i} is {status}, with {words}")
 
     def pid(self, i):
         return self.procs[i].pid
@@ -508,6 +535,12 @@ class Cluster:
             self.procs[i].kill()
         for i in which:
             self._reap(i, STOP_LIMIT_S)
+
+    def wait_exit(self, i):
+        """Returns the exit code of a node that ends by itself."""
+        code = self.procs[i].wait(EVENT_LIMIT_S)
+        del self.procs[i]
+        return code
 
     def _reap(self, i, limit_s):
         p = self.procs.pop(i)
@@ -535,9 +568,19 @@ class Cluster:
         platforms.before_looking(self.mounts)
         return request(self.port(node), method, path, body, headers, timeout, self.host(node), conn)
 
+    def status(self, i=1):
+        return self.http("GET", "/status", node=i).json()
+
     def repair(self, i):
         """What the node's /status says about its repair."""
-        return self.http("GET", "/status", node=i).json()["repair"]
+        return self.status(i)["repair"]
+
+    def task(self, i, name):
+        return next(task for task in self.status(i)["tasks"] if task["name"] == name)
+
+    def fingerprint(self, i=1):
+        """Of the ring, as a message carries it."""
+        return int(self.status(i)["ring"]["fingerprint"], 16)
 
     def metric(self, i, name):
         return metric(self.http("GET", "/metrics", node=i).body.decode(), name)
@@ -573,6 +616,10 @@ class Cluster:
 
     def wipe(self, i):
         shutil.rmtree(self.data_dir(i))
+
+    def gateway(self, *options):
+        """Starts one in the place of node 9. Its caller closes it."""
+        return Gateway(self.config_path, self.port(9), self.dir / "gateway.log", options)
 
     def mount(self, name="mnt", options=()):
         platforms.before_looking(self.mounts)
@@ -621,6 +668,9 @@ class Gateway:
 
     def __exit__(self, *_):
         self.close()
+
+    def wait_logged(self, text):
+        wait_until(lambda: text in self.log_path.read_text(), EVENT_LIMIT_S, f"the gateway logs {text!r}")
 
     def wait_ready(self):
         wait_until(self._answers, START_LIMIT_S, f"the gateway on {self.port} answers")

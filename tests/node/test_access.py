@@ -8,7 +8,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from features import wire  # noqa: E402
 from kvctl import kvctl  # noqa: E402
-from kvtest import ROOT, Claims, Gateway, connect, eq, request, soon  # noqa: E402
+from kvtest import ROOT, Claims, connect, eq, request, soon  # noqa: E402
 from ports import free_ports
 from clusters.tokens import TokenCluster, bearer, new_token  # noqa: E402
 
@@ -209,7 +209,7 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory", args=[*PUBLIC, 
         for line, allowed in REQUESTS + NODE_REQUESTS:
             check(line, allowed, lambda name: status_of(c.port(1), name, line))
 
-    with t.claim("so do a gateway's"), Gateway(c.config_path, BASE + 9, c.dir / "gateway.log", PUBLIC) as gateway:
+    with t.claim("so do a gateway's"), c.gateway(*PUBLIC) as gateway:
         gateway.wait_ready()
         for line, allowed in REQUESTS:
             if "/passes/" not in line:  # a gateway has no such tasks

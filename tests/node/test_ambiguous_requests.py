@@ -6,16 +6,13 @@ import subprocess
 
 import pytest
 
+from clusters.keys import list_keys
 from clusters.secured import SecuredCluster
-from kvctl import kvctl
+from kvctl import create_token, kvctl, run
 from kvtest import Gateway, soon
 
 SAVED = {"app/conf", "app-uploads/old"}
 ALL = {*SAVED, "app/new", "app-uploads/new"}
-
-
-def keys(server):
-    return {entry["key"] for entry in server.http("GET", "/kv").json()["keys"]}
 
 
 def store(server, names):
@@ -28,7 +25,7 @@ def server(request, cluster):
     if request.param == "node":
         yield cluster
         return
-    with Gateway(cluster.config_path, cluster.port(9), cluster.dir / "gateway.log") as gateway:
+    with cluster.gateway() as gateway:
         yield gateway.wait_ready()
 
 
@@ -50,25 +47,25 @@ def test_a_restore_needs_the_slash(cluster, kind):
         assert b"is empty" in kvctl(cluster, *restore, option, "", code=2).stderr
     for option in "--prefix=app/", "--path=app":
         assert b"combined" in kvctl(cluster, *restore, option, "--key-prefix=app", code=2).stderr
-    assert keys(cluster) == ALL
+    assert set(list_keys(cluster)) == ALL
     kvctl(cluster, *restore, "--prefix", "app/")
-    assert keys(cluster) == ALL - {"app/new"}
+    assert set(list_keys(cluster)) == ALL - {"app/new"}
     kvctl(cluster, *restore, "--key-prefix", "app")
-    assert keys(cluster) == SAVED
+    assert set(list_keys(cluster)) == SAVED
 
 
 @pytest.mark.parametrize("kind", ["snapshot", "archive"])
 def test_the_slash_that_a_backup_lacked_must_be_decided_before_anything_is_deleted(cluster, kind):
     restore = save(cluster, kind, "--prefix", "app")
     assert b"--key-prefix 'app'" in kvctl(cluster, *restore, code=1).stderr
-    assert keys(cluster) == ALL
+    assert set(list_keys(cluster)) == ALL
     kvctl(cluster, *restore, "--key-prefix", "app")
-    assert keys(cluster) == SAVED
+    assert set(list_keys(cluster)) == SAVED
 
 
 def test_a_token_needs_the_slash(make_cluster):
     def status(option, prefix):
-        token = kvctl(cluster, "token", "create", option, f"--{option}", prefix).stdout.decode().strip()
+        token = create_token(cluster, option, f"--{option}", prefix)
         return cluster.http("GET", "/kv/app-uploads/old", token=token).status
 
     cluster = make_cluster(SecuredCluster, n=1, rf=1)
@@ -76,7 +73,7 @@ def test_a_token_needs_the_slash(make_cluster):
     for more in [], ["--s3"]:
         assert b"--key-prefix" in kvctl(cluster, "token", "create", "t", "--prefix", "app", *more, code=2).stderr
         assert b"is empty" in kvctl(cluster, "token", "create", "t", "--key-prefix", "", *more, code=2).stderr
-    assert '"t"' not in json.dumps(json.loads(kvctl(cluster, "--json", "token", "list").stdout))
+    assert '"t"' not in json.dumps(run(cluster, "token", "list"))
     assert (status("prefix", "app/"), status("key-prefix", "app")) == (403, 200)
 
 
@@ -86,7 +83,7 @@ def test_a_deletion_over_http_needs_the_slash(server):
         refused = server.http("DELETE", f"/kv?{query}")
         assert refused.status == 400 and "key_prefix" in refused.json()["detail"]
     assert server.http("DELETE", "/kv?key_prefix=").status == 400
-    assert keys(server) == ALL
+    assert set(list_keys(server)) == ALL
     for query, n in ("prefix=app/", 2), ("key_prefix=app-uploads/n", 1), ("key_prefix_base64=YXBw", 1):
         assert server.http("DELETE", f"/kv?{query}").json()["deleted"] == n
 
@@ -108,7 +105,7 @@ def test_an_upload_to_a_directory_is_refused(server, tmp_path, method, query, si
         with open(file, "rb") as body:
             answer = json.loads(subprocess.check_output(["curl", "-s", "-X", method, *how, url], stdin=body))
         assert answer["status"] == 400 and "add the file's name" in answer["detail"]
-    assert keys(server) == set()
+    assert set(list_keys(server)) == set()
     assert server.http(method, f"/kv/backups/{query}", b"").status == 201
 
 
@@ -120,7 +117,7 @@ PLUS_REQUESTS = [("GET", "/kv?prefix=a+b/"), ("GET", "/kv?start_after=a+b"), ("G
 def test_a_plus_in_a_query_is_a_space_except_in_base64(server):
     store(server, ["a+b/f", "a%20b/f", "%3E%3E%3E"])
     for query, key in ("prefix=a%2Bb/", "a+b/f"), ("prefix=a+b/", "a b/f"), ("prefix_base64=Pj4+", ">>>"):
-        assert [entry["key"] for entry in server.http("GET", f"/kv?{query}").json()["keys"]] == [key]
+        assert list_keys(server, query) == [key]
 
 
 @pytest.mark.parametrize("meaning, key, other", [("literal", "a+b/f", "a b/f"), ("space", "a b/f", "a+b/f"),
@@ -131,7 +128,7 @@ def test_query_plus_decides_for_every_route(make_cluster, meaning, key, other):
     assert cluster.http("GET", "/usage?prefix=a+b/").json()["prefix"] == key[:-1]
     for method, path in PLUS_REQUESTS:
         assert cluster.http(method, path).status in (200, 201), path
-    assert keys(cluster) == {other, "copy", "moved"}
+    assert set(list_keys(cluster)) == {other, "copy", "moved"}
     assert json.loads(kvctl(cluster, "config").stdout).get("query_plus") == meaning
 
 
@@ -147,6 +144,6 @@ def test_a_mount_keeps_the_value_of_a_directory_key(cluster, mount, size):
         assert refused.value.errno == errno.ENOTEMPTY
     archive.chmod(0o700)
     archive.rename(empty)
-    assert (cluster.http("GET", "/kv/empty/").body == value, keys(cluster)) == (True, {"empty/"})
+    assert (cluster.http("GET", "/kv/empty/").body == value, set(list_keys(cluster))) == (True, {"empty/"})
     assert cluster.http("PUT", "/kv/empty/", b"").status == 200
     empty.rmdir()

@@ -13,6 +13,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from clusters.keys import list_keys
 from kvtest import KVFS, KVNODE, Claims, Cluster, Gateway, Threads, connect, eq, request, wait_until  # noqa: E402
 from ports import free_ports
 
@@ -132,7 +133,7 @@ def factors(t, stack):
                 eq((a.status, len(a.json()["replications"])), (201, rf - 1))
                 eq(len(set(owners(c, f"k{i}"))), rf)
                 eq(c.http("GET", f"/kv/k{i}", node=(i + 1) % c.n + 1).body, b"%d" % i)
-            eq([k["key"] for k in c.http("GET", "/kv").json()["keys"]], [f"k{i}" for i in range(10)])
+            eq(list_keys(c), [f"k{i}" for i in range(10)])
     refused = {rf: with_some_down(t, c, rf, down) for (rf, c), down in zip(clusters.items(), (1, 1, 2))}
     clusters[5].kill9(3)
     refused[5] = later_put(clusters[5], "x")
@@ -170,7 +171,7 @@ def alike(t, c, gateways):
             eq(a.status, 201)
             eq([gw.http("GET", f"/kv/{key}").body for gw in gateways], [key.encode()] * 3)
         fingerprints = {gw.http("GET", "/status").json()["ring"]["fingerprint"] for gw in gateways}
-        eq(fingerprints, {c.http("GET", "/status").json()["ring"]["fingerprint"]})
+        eq(fingerprints, {c.status()["ring"]["fingerprint"]})
 
     with t.claim("/status shows how much each node stores, and which share of the keys the ring gives it"):
         gw = gateways[0]
@@ -181,7 +182,7 @@ def alike(t, c, gateways):
             assert row["keys"] > 0 and row["bytes"] > 0 and row["since"], row
         eq(list(s["ring"]["share"]), ids(3))
         assert 0.99 < sum(s["ring"]["share"].values()) < 1.01, s["ring"]
-        own = c.http("GET", "/status", node=2).json()
+        own = c.status(2)
         eq([n.get("self", False) for n in own["nodes"]], [False, True, False])
         assert {"store", "keys", "bytes", "since", "ring_agrees"} <= set(own["nodes"][1]), own
         assert "repair" in own and "repair" not in s
@@ -240,9 +241,9 @@ def dead_node(t, c, gateways):
 def failing_store(t, c, gateways):
     with t.claim("a node whose store fails answers /health with 503, and soon all others treat it as dead"):
         resource.prlimit(c.pid(2), resource.RLIMIT_FSIZE, (0, resource.RLIM_INFINITY))
-        wait_until(lambda: c.http("GET", "/health", node=2).status == 503, 30, "/health of node-2 is 503")
+        c.wait_health(2, 503)
         seen = [lambda g=g: g.nodes()["node-2"] for g in gateways]
-        seen += [lambda i=i: c.http("GET", "/status", node=i).json()["nodes"][1] for i in c.nodes()]
+        seen += [lambda i=i: c.status(i)["nodes"][1] for i in c.nodes()]
         for row in seen:
             wait_until(lambda row=row: not row()["alive"], 30, "node-2 is reported as dead")
         for row in seen:

@@ -7,9 +7,9 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from features.backups import tar_of  # noqa: E402
 from clusters.disks import SmallDiskCluster  # noqa: E402
-from clusters.elastic import owners, refusal, run, status  # noqa: E402
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Cluster, eq, need_root, soon, wait_until  # noqa: E402
+from clusters.elastic import owners, refusal, status  # noqa: E402
+from kvctl import kvctl, run  # noqa: E402
+from kvtest import Claims, Cluster, eq, need_root, soon  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
@@ -62,7 +62,7 @@ def snapshots(t, c):
         eq(c.http("PUT", f"/kv/{n}", rng.randbytes(60_000)).status, 201)
     with t.claim("a scheduled snapshot that does not fit fails before the disk is full"):
         run(c, "snapshot", "schedule", "hourly=2")
-        wait_until(lambda: "snapshot-failed" in c.log(1), 30, "it fails")
+        c.wait_logged(1, "snapshot-failed")
         assert "disk-full" not in c.log(1)
         eq(c.http("PUT", "/kv/more", rng.randbytes(60_000)).status, 201)
     with t.claim("so does one that is taken by hand, and nothing is left of either"):

@@ -6,7 +6,7 @@ import signal
 import subprocess
 
 from features.backups import MIB, files_of, tar_of
-from kvctl import KVCTL, kvctl
+from kvctl import background, kvctl
 from kvtest import wait_until
 from failures.tripwire import Tripwire
 
@@ -20,15 +20,12 @@ def test_the_second_attempt_leaves_nothing_of_the_first(make_cluster):
     with contextlib.ExitStack() as cleanup:
         relay = cleanup.enter_context(contextlib.closing(Tripwire(cluster)))
         with relay.holding(b"z-last", reads_too=True) as held:
-            command = [KVCTL, "--config", relay.config_path, "backup", file]
-            backup = cleanup.enter_context(subprocess.Popen(command, stderr=subprocess.PIPE))
-            cleanup.callback(backup.kill)
+            backup = cleanup.enter_context(background(relay, "backup", file, stderr=subprocess.PIPE))
             assert held.wait(30)
             partial, = cluster.dir.glob("backup.tar.partial-*")
             wait_until(lambda: partial.stat().st_size > MIB, 30, "the first attempt writes the large key")
             backup.send_signal(signal.SIGSTOP)
-            cluster.stop()
-            cluster.start()
+            cluster.restart()
             assert cluster.http("DELETE", "/kv/a-large").status == 204
             assert cluster.http("PUT", "/kv/z-last", b"new").status == 200
         backup.send_signal(signal.SIGCONT)
@@ -45,9 +42,8 @@ def test_the_next_backup_names_the_file_that_a_killed_one_has_left(make_cluster)
     cluster = make_cluster(n=1, rf=1)
     cluster.http("PUT", "/kv/held-key", b"value")
     with contextlib.closing(Tripwire(cluster)) as relay, relay.holding(b"held-key", reads_too=True) as held, \
-            subprocess.Popen([KVCTL, "--config", relay.config_path, "backup", cluster.dir / "monday.tar"]) as backup:
+            background(relay, "backup", cluster.dir / "monday.tar"):
         held.wait(30)
-        backup.kill()
     partial, = cluster.dir.glob("monday.tar.partial-*")
     assert str(partial) in warnings("monday.tar")
     assert warnings("tuesday.tar") == ""  # it could be running side by side

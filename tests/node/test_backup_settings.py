@@ -4,8 +4,7 @@ import subprocess
 
 import pytest
 
-from clusters.elastic import run
-from kvctl import kvctl
+from kvctl import kvctl, run
 from clusters.secured import SecuredCluster
 
 

@@ -1,11 +1,9 @@
 """kvctl ring balance, and what status says about disks of different sizes."""
-import json
-
 import pytest
 
 from clusters.disks import SmallDiskCluster
-from clusters.elastic import check_placement, fill, refusal, run, throttled
-from kvctl import kvctl
+from clusters.elastic import check_placement, fill, refusal, throttled
+from kvctl import kvctl, run
 
 SUGGESTION = b"'kvctl ring balance'"
 
@@ -27,7 +25,7 @@ def test_balance_gives_unequal_disks_their_capacity(make_cluster):
     values = fill(cluster)
     assert SUGGESTION in kvctl(cluster, "status").stdout
     run(cluster, "node", "set", *(f"node-{i},weight={size // 1024}" for i, size in enumerate(cluster.size, 1)))
-    problem, = json.loads(kvctl(cluster, "--json", "status", code=5).stdout)["problems"]
+    problem, = run(cluster, "status", code=5)["problems"]
     assert problem["kind"] == "missed_weight" and SUGGESTION.decode() in problem["next_step"]
 
     planned = run(cluster, "ring", "balance", "--dry-run")
@@ -61,4 +59,4 @@ def test_no_weights_help_three_unequal_nodes(make_cluster):
     assert [node["usable"] for node in status["capacity"]["nodes"]] == pytest.approx([min(spaces(status))] * 3)
     cluster.stop(3)
     assert "node-3's disk is not known" in refusal(cluster, "ring", "balance")
-    assert "capacity" not in json.loads(kvctl(cluster, "--json", "status", code=5).stdout)
+    assert "capacity" not in run(cluster, "status", code=5)

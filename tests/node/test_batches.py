@@ -35,7 +35,7 @@ def accepts(ring, keys):
 with Claims() as t:
     with ShimCluster(n=1, rf=1, base_port=BASE) as c:
         c.start()
-        ring = int(c.http("GET", "/status").json()["ring"]["fingerprint"], 16)
+        ring = c.fingerprint()
 
         with t.claim("a node reaches its own replica without HTTP"):
             before = c.metric(1, "kvfs_peer_http_requests_total")

@@ -1,7 +1,5 @@
 """test_big.py - large values (132 MiB, or 1 GiB with KVTEST_BIG=1) are streamed through nodes."""
-import contextlib
 import hashlib
-import http.client
 import os
 import sys
 
@@ -24,10 +22,6 @@ def digest(first, last):
     for i in range(first, last):
         h.update(piece(i))
     return h.hexdigest()
-
-
-def metric(c, name):
-    return int(float(c.http("GET", "/metrics").body.split(f"\n{name} ".encode())[1].split()[0]))
 
 
 def put(c, node, key, size=SIZE):
@@ -85,11 +79,11 @@ def once(t):
             with t.claim(f"a read of bytes {first} to {last} fetches each chunk only once from the replicas"):
                 chunks = range(first // MIB, last // MIB + 1)
                 want = b"".join(map(piece, chunks))[first:last + 1]
-                before = metric(c, sent)
+                before = c.metric(1, sent)
                 a = gw.http("GET", "/kv/big", headers={"Range": f"bytes={first}-{last}"}, timeout=30)
                 eq((a.status, a.body == want), (206, True))
-                wait_until(lambda: metric(c, sent) - before >= len(want), 30, "the responses are counted")
-                assert round((metric(c, sent) - before) / MIB) <= len(chunks), "chunks were sent twice"
+                wait_until(lambda: c.metric(1, sent) - before >= len(want), 30, "the responses are counted")
+                assert round((c.metric(1, sent) - before) / MIB) <= len(chunks), "chunks were sent twice"
 
 
 def unread(t, c):
@@ -98,10 +92,10 @@ def unread(t, c):
         for conn in conns:
             conn.request("GET", "/kv/big")
             eq(conn.getresponse().status, 200)
-        assert 0 < metric(c, "kvfs_memory_bytes") < SIZE, "whole values are buffered"
+        assert 0 < c.metric(1, "kvfs_memory_bytes") < SIZE, "whole values are buffered"
         for conn in conns:
             conn.close()
-        wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 30, "it is released")
+        c.wait_metric(1, "kvfs_memory_bytes", 0, 30)
 
 
 def small_ones(t, c):
@@ -141,9 +135,9 @@ def cut_short(t, c):
         for i in range(12):
             conn.send(piece(i))
         wait_until(lambda: received() - before >= 2 * 10 * MIB, 30, "a majority stages the upload while it arrives")
-        eq(metric(c, "kvfs_spool_bytes"), 0)
+        eq(c.metric(1, "kvfs_spool_bytes"), 0)
         conn.close()
-        wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 30, "its memory is released")
+        c.wait_metric(1, "kvfs_memory_bytes", 0, 30)
         eq(c.http("GET", "/kv/cut").status, 404)
 
 

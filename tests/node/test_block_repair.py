@@ -2,7 +2,6 @@
 # Needs real time: uploads must end within a lease of five seconds, which then expires.
 import os
 import random
-import re
 import sys
 
 sys.dont_write_bytecode = True
@@ -11,11 +10,6 @@ from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
 
 BLOCK = 32 << 10
 VALUE = random.Random(1).randbytes(6 << 20)
-
-
-def counter(c, i, name):
-    text = c.http("GET", "/metrics", node=i).body.decode()
-    return int(re.search(rf"^kvnode_{name}_total (\d+)$", text, re.M).group(1))
 
 
 def files_with(c, i, sample):
@@ -45,7 +39,7 @@ with Claims() as t, Cluster(3, args=["--block-lease", "5"]) as c:
         c.start(3)
         copy = c.wait_same(["k"], 60, "node-3 catches up")["k"]
         eq(copy[2], VALUE + b"tail")
-        assert 0 < counter(c, 3, "block_bytes_stored") < 2 * BLOCK
+        assert 0 < c.metric(3, "kvnode_block_bytes_stored_total") < 2 * BLOCK
 
     with t.claim("the scrub repairs a value of which every replica has another block damaged"):
         c.stop()
@@ -53,8 +47,8 @@ with Claims() as t, Cluster(3, args=["--block-lease", "5"]) as c:
             corrupt(c, i, 40 * i)
         c.start(extra=["--scrub-period", "1"])
         for i in c.nodes():
-            wait_until(lambda: "healed" in c.log(i), 60, f"node-{i} repairs its block")
-            eq(counter(c, i, "blocks_stored"), 1)
+            c.wait_logged(i, "healed")
+            eq(c.metric(i, "kvnode_blocks_stored_total"), 1)
             eq(c.replica(i, "k"), copy)
 
     with t.claim("a node that lost its disk has the value before it votes"):
@@ -66,6 +60,6 @@ with Claims() as t, Cluster(3, args=["--block-lease", "5"]) as c:
     with t.claim("the blocks of a deleted value leave the disk"):
         eq(c.http("DELETE", "/kv/k").status, 204)
         for i in c.nodes():
-            wait_until(lambda: counter(c, i, "blocks_collected") > len(VALUE) // BLOCK, 120,
+            wait_until(lambda: c.metric(i, "kvnode_blocks_collected_total") > len(VALUE) // BLOCK, 120,
                        f"node-{i} collects")
             wait_until(lambda: not files_with(c, i, VALUE[:64]), 60, f"node-{i} frees the space")

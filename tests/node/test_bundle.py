@@ -6,7 +6,7 @@ import ssl
 
 import pytest
 
-from kvctl import kvctl
+from kvctl import create_token, kvctl
 from kvtest import soon
 from clusters.secured import SecuredCluster
 
@@ -71,7 +71,7 @@ def test_a_token_is_kept_until_it_is_revoked(cluster):
 
 
 def test_a_token_that_was_made_by_hand_stays_valid(cluster):
-    token = kvctl(cluster, "token", "create", "mount-web", text=True).stdout.strip()
+    token = create_token(cluster, "mount-web")
     assert "mount.token" not in files(cluster, "web")
     assert cluster.http("GET", "/kv", token=token).status == 200
     assert list(cluster.dir.glob("mount-*")) == []

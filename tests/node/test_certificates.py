@@ -1,17 +1,15 @@
 """test_certificates.py - kvctl init and cert, operators' own certificates, and the errors for bad ones."""
-import contextlib
-import http.server
 import json
 import pathlib
 import shutil
 import ssl
 import subprocess
 import sys
-import threading
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvctl import kvctl  # noqa: E402
+from clusters.stand_ins import serving
+from kvctl import kvctl, run  # noqa: E402
 from kvtest import Claims, eq, wait_until  # noqa: E402
 from clusters.secured import SecuredCluster  # noqa: E402
 
@@ -40,25 +38,12 @@ def make(c, name, issuer, extension, days=30, key="ec -pkeyopt ec_paramgen_curve
     openssl(c, f"x509 -req -{digest} {signer} -copy_extensions copy -days {days} -out {name}.pem", csr)
 
 
-def refusal(c, *args):
-    done = subprocess.run(c.command(1, args), cwd=c.dir, capture_output=True, text=True, timeout=30)
-    eq(done.returncode, 1)
-    return done.stderr
-
-
-@contextlib.contextmanager
 def stand_in(c, name):
     """Serves this certificate at the address of node 1, since a node would refuse to."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.set_ciphers("DEFAULT:@SECLEVEL=0")
     context.load_cert_chain(c.dir / f"{name}.pem", c.dir / f"{name}.key")
-    with http.server.HTTPServer(("127.0.0.1", c.port(1)), lambda *_: None) as server:
-        server.socket = context.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, args=(0.02,)).start()
-        try:
-            yield
-        finally:
-            server.shutdown()
+    return serving(c.port(1), lambda *_: None, context)
 
 
 def served(c):
@@ -76,7 +61,7 @@ with Claims() as t, SecuredCluster(1, store="memory", start=False) as c:
             assert not new.exists(), args
 
     with t.claim("init writes every file, keeps secrets private, and says where they go"):
-        told = json.loads(kvctl(None, "--json", "init", new, "a=a.example:1", "b=[::1]:2").stdout)
+        told = run(None, "init", new, "a=a.example:1", "b=[::1]:2")
         eq(told["nodes"]["b"], ["cluster.json", "ca.pem", "node.token", "b.pem", "b.key"])
         eq(set(contents(new)), {*told["nodes"]["a"], *told["nodes"]["b"], *told["administrator"]})
         for f in new.iterdir():
@@ -106,7 +91,7 @@ with Claims() as t, SecuredCluster(1, store="memory", start=False) as c:
                                  ({"auth": {"admin_sha256": "00"}}, "auth: admin_sha256: needs 64"),
                                  ({"auth": {"allow_anonymous": 0}}, "allow_anonymous: needs a boolean")):
             (c.dir / "wrong.json").write_text(json.dumps({**c.config, **section}))
-            has(refusal(c, "--config", "wrong.json"), message)
+            has(c.refused_start(1, "--config", "wrong.json"), message)
 
     make(c, "expired", "ca", LOCALHOST, days=0)
     make(c, "untrusted", None, LOCALHOST)
@@ -115,10 +100,10 @@ with Claims() as t, SecuredCluster(1, store="memory", start=False) as c:
     wait_until(lambda: time.time() > made + 1.1, 30, "the certificate expires")  # any speed: it waits for a date
     for name, message in ("expired", "expired"), ("untrusted", "is not trusted"), ("misnamed", "is not valid for"):
         with t.claim(f"a node and a client both explain a certificate that is {name}"):
-            has(refusal(c, "--tls-cert", f"{name}.pem", "--tls-key", f"{name}.key"), f"certificate {message}")
+            has(c.refused_start(1, "--tls-cert", f"{name}.pem", "--tls-key", f"{name}.key"), f"certificate {message}")
             with stand_in(c, name):
                 has(kvctl(c, "du", code=3).stderr.decode(), message)
-                problem = json.loads(kvctl(c, "--json", "status", code=3).stdout)["problems"][-1]
+                problem = run(c, "status", code=3)["problems"][-1]
                 has(problem["cause"], message)
                 has(problem["next_step"], "kvctl cert")
 
@@ -141,7 +126,7 @@ with Claims() as t, SecuredCluster(1, store="memory", start=False) as c:
         with t.claim(f"a node refuses the certificate {name}, as its peers would"):
             with stand_in(c, name):
                 has(kvctl(c, "du", code=3).stderr.decode(), "is not trusted")
-            has(refusal(c, "--tls-cert", f"{name}.pem", "--tls-key", f"{name}.key"), message)
+            has(c.refused_start(1, "--tls-cert", f"{name}.pem", "--tls-key", f"{name}.key"), message)
 
     with t.claim("an IP address is verified like a name"), stand_in(c, "node-1"):
         by_ip = {**c.config, "nodes": [{"id": "node-1", "addr": f"127.0.0.1:{c.port(1)}"}]}
@@ -149,17 +134,17 @@ with Claims() as t, SecuredCluster(1, store="memory", start=False) as c:
         has(kvctl(None, "--config", c.dir / "ip.json", "du", code=3).stderr, b"is not valid for")
 
     with t.claim("a node refuses the key of another certificate"):
-        has(refusal(c, "--tls-key", "ca.key"), "does not match the key")
+        has(c.refused_start(1, "--tls-key", "ca.key"), "does not match the key")
 
     with t.claim("a running node ignores a bad certificate, and takes up a renewed one"):
         c.start()
         before = served(c)
         shutil.copy(c.dir / "untrusted.pem", c.dir / "node-1.pem")
-        wait_until(lambda: "reload-failed" in c.log(1), 30, "it logs the problem")
+        c.wait_logged(1, "reload-failed")
         eq(served(c), before)
         for part in "key", "pem":
             shutil.copy(c.dir / f"rsa1024.{part}", c.dir / f"node-1.{part}")
-        wait_until(lambda: "too weak" in c.log(1), 30, "it logs the problem")
+        c.wait_logged(1, "too weak")
         eq(served(c), before)
         (c.dir / "node-1.key").chmod(0o640)
         kvctl(c, "cert", "node-1", "alias.example", "--days", "3")
@@ -170,14 +155,14 @@ with Claims() as t, SecuredCluster(1, store="memory", start=False) as c:
     with t.claim("status and metrics show when the certificate expires"):
         expires = ssl.cert_time_to_seconds(served(c)["notAfter"])
         eq(c.metric(1, "kvfs_certificate_expiry_timestamp_seconds"), expires)
-        has(c.http("GET", "/status").json()["certificate_expires"], time.strftime("%FT%T", time.gmtime(expires)))
+        has(c.status()["certificate_expires"], time.strftime("%FT%T", time.gmtime(expires)))
 
     with t.claim("an operator's RSA certificate works with its intermediate CA, and not without"):
         eq(c.stop(), [0])
         make(c, "ca", None, CA)
         make(c, "middle", "ca", CA)
         make(c, "node-1", "middle", LOCALHOST, key="rsa:2048")
-        has(refusal(c), "is not trusted")
+        has(c.refused_start(1), "is not trusted")
         with open(c.dir / "node-1.pem", "ab") as chain:
             chain.write((c.dir / "middle.pem").read_bytes())
         c.start()

@@ -207,8 +207,7 @@ def stopping(t, c):
         c.sigstop(3)
         try:
             waiting = Threads(5, lambda _: c.http("PUT", "/kv/waits", b"x").status)
-            five = b'kvfs_http_in_flight{route="kv"} 5\n'
-            wait_until(lambda: five in c.http("GET", "/metrics").body, 30, "five requests wait")
+            c.wait_metric(1, 'kvfs_http_in_flight{route="kv"}', 5)
             eq(c.stop(1), [0])
             eq(waiting.join(10), [503] * 5)
         finally:
@@ -225,7 +224,7 @@ def stopping(t, c):
 @contextlib.contextmanager
 def started(c, *before):
     """A gateway, started by the command `before`; its log is in c.dir."""
-    args = ["--config", c.config_path, "--gateway", f"localhost:{BASE + 5}"]
+    args = ["-config", c.config_path, "-gateway", f"localhost:{BASE + 5}"]
     with open(c.dir / "gateway.log", "w") as log:
         p = subprocess.Popen([*before, KVNODE, *args], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     try:
@@ -283,7 +282,7 @@ def readiness(t, c):
             eq(s.recv(100), b"READY=1")
             c.stop(2)
             eq(s.recv(100), b"STOPPING=1")
-        last = c.log(2).rsplit("--- start\n", 1)[1]
+        last = c.last_log(2)
         eq(last.count(" info listening "), 1)
         c.start(2)
 
@@ -326,7 +325,7 @@ def long_names(t):
             try:
                 def waits_for():
                     with contextlib.suppress(ConnectionRefusedError):
-                        return c.http("GET", "/status").json()["repair"]["waits_for"]
+                        return c.status()["repair"]["waits_for"]
 
                 want = "\u0436" * 120 + "-1: Connection refused; " + "\u0436" * 67 + "?"
                 wait_until(lambda: waits_for() == want, 20, "it says which node it waits for")

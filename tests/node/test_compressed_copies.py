@@ -37,7 +37,7 @@ def test_a_new_node_stores_what_the_plan_has_counted(cluster):
 def test_a_node_that_does_not_compress_is_planned_with_plain_sizes(cluster):
     cluster.load()
     cluster.start(4, wait=False, extra=["--join", elastic.address(cluster, 4), "--compress", "off"])
-    wait_until(lambda: elastic.status(cluster, 4), 30, "node-4 responds")
+    elastic.wait_status(cluster, 4)
     cluster.fill(4, leaving=150 * MIB)
     assert "would not fit" in elastic.refusal(cluster, "node", "add", "--yes", f"node-4={elastic.address(cluster, 4)}")
 

@@ -65,8 +65,7 @@ def test_the_setting_is_remembered_and_old_data_stays_readable(make_cluster):
     put(c, "first", text(SIZE))
     wait_compressed(c, SIZE)
     for option, is_on in (["--compress", "off"], False), ([], False), (["--compress", "on"], True), ([], True):
-        c.stop()
-        c.start(extra=option)
+        c.restart(extra=option)
         assert compressing(c) == [is_on] and c.http("GET", "/kv/first").body == text(SIZE)
 
 
@@ -74,8 +73,7 @@ def test_a_directory_that_never_compressed_waits_for_the_option(make_cluster):
     c = make_cluster(start=False)
     c.start(1, 2, wait=False)
     c.start(3, extra=["--compress", "off"])
-    c.stop(3)
-    c.start(3)
+    c.restart(3)
     put(c, "text", text(SIZE))
     wait_compressed(c, SIZE, [1, 2])
     assert compressing(c) == [True, True, False] and saved(c, 3) == 0 and pack_bytes(c, 3) > 0.95 * SIZE
@@ -85,8 +83,7 @@ def test_a_damaged_setting_is_named(make_cluster):
     c = make_cluster(n=1, rf=1)
     c.stop()
     (c.data_dir(1) / "compress").write_text("maybe")
-    done = subprocess.run(c.command(1), capture_output=True, text=True, timeout=30, check=False)
-    assert done.returncode == 1 and "compress is damaged: give --compress on or off" in done.stderr
+    assert "compress is damaged: give --compress on or off" in c.refused_start(1)
     c.start(extra=["--compress", "off"])
     assert compressing(c) == [False]
 

@@ -4,25 +4,17 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from clusters.disks import SmallDiskCluster
 from kvtest import Claims, Cluster, eq, need_root  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
 
 
-class OneSmallDisk(Cluster):
-    def command(self, i, extra=()):
-        if i != 1:
-            return super().command(i, extra)
-        self.data_dir(i).mkdir()
-        script = 'mount -t tmpfs -o size=32m none "$0" && exec "$@"'
-        return ["unshare", "--mount", "sh", "-c", script, str(self.data_dir(i)), *super().command(i, extra)]
-
-
 with Claims() as t:
     with t.claim("one full disk fails no listing and no GET"):
         need_root()
-        with OneSmallDisk(base_port=BASE) as c:
+        with SmallDiskCluster([32, 1024, 1024], base_port=BASE) as c:
             value = os.urandom(1 << 20)
             for k in range(30):
                 eq(c.http("PUT", f"/kv/k{k}", value, node=2).status, 201)

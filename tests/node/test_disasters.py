@@ -3,7 +3,6 @@
 A machine is a directory and a loopback address: in the commands, kv1 becomes node-1 and 10.0.0.1 becomes 127.0.0.1.
 """
 import contextlib
-import json
 import os
 import pathlib
 import re
@@ -15,8 +14,7 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.clocks import WallClocks  # noqa: E402
-from clusters.elastic import run  # noqa: E402
-from kvctl import KVCTL, kvctl  # noqa: E402
+from kvctl import KVCTL, create_token, kvctl, run  # noqa: E402
 from kvtest import KVNODE, ROOT, Claims, eq, soon, unavailable, wait_until  # noqa: E402
 from ports import free_ports
 from clusters.secured import SecuredCluster  # noqa: E402
@@ -112,13 +110,9 @@ class Site(SecuredCluster):
             for i in self.nodes() if where == "every machine" else map(int, re.findall(r"\d", where)):
                 self.execute(i, script)
 
-    def wait_logged(self, i, text):
-        wait_until(lambda: text in self.log(i).rsplit("--- start", 1)[-1], 60, f"node-{i} logs {text}")
-
     def wait_problem(self, kind):
         def find():
-            done = subprocess.run([KVCTL, "--config", self.config_path, "--json", "status"], capture_output=True)
-            return next((p for p in json.loads(done.stdout)["problems"] if p["kind"] == kind), None)
+            return next((p for p in run(self, "status", code=None)["problems"] if p["kind"] == kind), None)
 
         return wait_until(find, 60, f"kvctl status reports {kind}")
 
@@ -249,7 +243,7 @@ def wrong_clock(heading):
         c.clocks.set("node-2", 100 * 86400)
         eq(c.wait_problem("clock_skew")["node"], "node-2")
         c.follow(heading)
-        soon(lambda: subprocess.run([KVCTL, "--config", c.config_path, "status"], capture_output=True).returncode, 0)
+        soon(lambda: kvctl(c, "status", code=None).returncode, 0)
 
 
 def full_disks(heading):
@@ -257,7 +251,7 @@ def full_disks(heading):
         executed.add((heading, 0))
         unavailable("a mount namespace")
     with site(disk_mib=64) as c:
-        token = kvctl(c, "token", "create", "mount-node-3").stdout.decode().strip()
+        token = create_token(c, "mount-node-3")
         eq(c.http("PUT", "/kv/dump.sql", os.urandom(20 << 20), token=token).status, 201)
         for size in 1 << 20, 30000:
             while (status := c.http("PUT", f"/kv/{os.urandom(8).hex()}", os.urandom(size), token=token).status) == 201:
@@ -286,7 +280,7 @@ def expired_certificate(heading):
         made = (c.dir / "expired.pem").rename(c.root(2) / "etc/kvfs/node-2.pem").stat().st_mtime
         wait_until(lambda: time.time() > made + 1.1, 30, "the certificate expires")
         c.start(2, wait=False)
-        eq(c.procs.pop(2).wait(60), 1)
+        eq(c.wait_exit(2), 1)
         c.wait_logged(2, "expired")
         c.follow(heading)
         c.expect(b"first")

@@ -7,7 +7,6 @@ import errno
 import http.client
 import itertools
 import os
-import pathlib
 import random
 import shutil
 import subprocess
@@ -18,8 +17,8 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.disks import BUILD, ShimCluster  # noqa: E402
-from clusters.elastic import run  # noqa: E402
-from kvtest import Claims, Cluster, eq, meanwhile, wait_until  # noqa: E402
+from kvctl import run
+from kvtest import Claims, Cluster, eq, flip_bit, meanwhile, wait_until  # noqa: E402
 
 POWER = BUILD / "tests/test_power"
 CUTS = int(os.environ.get("DISK_CUTS", "2"))
@@ -31,12 +30,6 @@ def value_of(i, size=2000):
     return (b"%d;" % i * (size // 2))[:size]
 
 
-def health(c, node):
-    with contextlib.suppress(OSError, http.client.HTTPException):
-        return c.http("GET", "/health", node=node, timeout=5).status
-    return None
-
-
 # --- damage below the records -----------------------------------------------------------------------
 
 
@@ -44,14 +37,9 @@ def flip_tables(c, node):
     """Flips one bit per 2 KiB in the first half of each table. What is needed to open the table is at its end."""
     n = 0
     for path in c.data_dir(node).glob("db/*.sst"):
-        with open(path, "r+b") as f:
-            size = path.stat().st_size
-            for at in range(1024, size // 2, 2048):
-                f.seek(at)
-                byte = f.read(1)[0]
-                f.seek(at)
-                f.write(bytes([byte ^ 4]))
-                n += 1
+        offsets = range(1024, path.stat().st_size // 2, 2048)
+        flip_bit(path, *offsets)
+        n += len(offsets)
     return n
 
 
@@ -82,7 +70,7 @@ def damage_under_a_running_node(t):
                 begun = time.monotonic()
                 c.start(2, wait=False)
                 pid = c.pid(2)
-                wait_until(lambda: "store-set-aside" in c.log(2), 30, "node-2 sets its store aside")
+                c.wait_logged(2, "store-set-aside")
                 c.wait("started", nodes=[2])
                 took = time.monotonic() - begun
                 c.wait("started")
@@ -91,7 +79,7 @@ def damage_under_a_running_node(t):
         with t.claim("the node replaces its store without a restart, and keeps the damaged one with the reason"):
             eq(c.procs[2].poll(), None)
             eq(c.pid(2), pid)
-            log = c.log(2).rsplit("--- start", 1)[-1]
+            log = c.last_log(2)
             assert log.index("listening") < log.index("starts anew without it") < log.index("store-set-aside"), log
             (aside,) = c.data_dir(2).glob("damaged-*")
             assert "Corruption" in (aside / "REASON").read_text()
@@ -107,8 +95,7 @@ def damage_under_a_running_node(t):
             for path in c.data_dir(2).glob("db/CURRENT"):
                 path.write_text("nonsense\n")
             c.start(2, wait=False)
-            eq(c.procs[2].wait(20), 1)
-            del c.procs[2]
+            eq(c.wait_exit(2), 1)
             assert "check this machine's memory" in c.log(2), c.log(2)[-500:]
             eq(len(list(c.data_dir(2).glob("damaged-*"))), 1)
 
@@ -147,15 +134,14 @@ def spent_option(t):
             eq(c.http("PUT", f"/kv/k{i}", value_of(i)).status, 201)
         c.stop(2)
         eq(c.http("PUT", "/kv/late", b"only 1 and 3 have this").status, 201)
-        c.stop(1)
-        c.start(1)  # moves the contents of its log into tables
+        c.restart(1)  # moves the contents of its log into tables
         c.stop(1, 3)
         c.start(2, wait=False)
         assert flip_tables(c, 1) > 50
         c.start(1, wait=False, extra=["--accept-data-loss"])
         with t.claim("--accept-data-loss holds for one start: a node that replaces its store later waits for the others"):
             wait_until(lambda: "recovery-waits" in c.log(1).rpartition("store-set-aside")[2], 30, "it says what it waits for")
-            log = c.log(1).rsplit("--- start", 1)[-1]
+            log = c.last_log(1)
             assert "needless-option option=--accept-data-loss" in log, log
             assert "node-3: Connection refused; this store was quarantined" in log, log
             c.start(3)
@@ -184,14 +170,13 @@ def one_fault(c, fault, size, ends):
     a = c.http("GET", path)
     eq((a.status, a.body), (200, old), "while it fails")
     if ends:
-        wait_until(lambda: health(c, 1) == 503, 30, "/health of the node is 503")
+        c.wait_health(1, 503)
     c.no_fault(1)
     if ends:
         a = c.http("PUT", path, new)
         assert a.status >= 500, ("a later sync that succeeds proves nothing", a)
         eq(c.http("GET", path).body, old, "afterwards")
-    c.stop(1)
-    c.start(1)
+    c.restart(1)
     a = c.http("GET", path)
     assert a.status == 200 and a.body in ([old] if certain else [old, new]), (certain, a)
     eq(c.http("GET", path).body, a.body, "and again")
@@ -210,8 +195,8 @@ def failing_calls(t):
             for call in ("open", "create"):
                 c.fault(1, f"{call} db/ {errno.EIO}\n")
                 c.start(1, wait=False)
-                eq(c.procs.pop(1).wait(20), 1, call)
-                assert "nothing was changed" in c.log(1).rsplit("--- start", 1)[-1]
+                eq(c.wait_exit(1), 1, call)
+                assert "nothing was changed" in c.last_log(1)
                 c.no_fault(1)
             eq(list(c.data_dir(1).glob("damaged*")), [])
             c.start(1)
@@ -225,7 +210,7 @@ def failing_calls(t):
                 eq(a.status, 201)
                 rows = {r["node"]: r["status"] for r in a.json()["replications"]}
                 assert rows.get("node-3") != "ok", rows
-            wait_until(lambda: health(c, 3) == 503, 30, "/health of node-3 is 503")
+            c.wait_health(3, 503)
             for i in range(10):
                 eq(c.http("GET", f"/kv/k{i}", node=1 + i % 3).body, value_of(i))
 
@@ -290,14 +275,10 @@ def the_only_copy(t):
         c.start()  # writes what was in the log to tables
         eq(c.stop(), [0])
         table = max(c.data_dir(1).glob("db/*.sst"), key=lambda path: path.stat().st_size)
-        with open(table, "r+b") as f:
-            f.seek(10_000)
-            byte = f.read(1)[0]
-            f.seek(10_000)
-            f.write(bytes([byte ^ 4]))
+        flip_bit(table, 10_000)
         c.start(wait=False)
         with t.claim("with one replica of each key, a damaged table costs only the keys in the damaged part"):
-            wait_until(lambda: health(c, 1) == 503, 30, "the damage is found")
+            c.wait_health(1, 503)
             got = [c.http("GET", f"/kv/k{i}").status for i in range(300)]
             eq(set(got), {200, 500})
             assert got.count(200) > 200, got.count(200)
@@ -306,8 +287,7 @@ def the_only_copy(t):
         (c.data_dir(1) / "db/CURRENT").unlink()
         c.start(wait=False)
         with t.claim("and a store that does not open is left where it is, with the reason"):
-            eq(c.procs[1].wait(10), 1)
-            del c.procs[1]
+            eq(c.wait_exit(1), 1)
             assert "no other node has its data" in c.log(1), c.log(1)[-500:]
             assert not list(c.data_dir(1).glob("damaged*"))
 
@@ -324,9 +304,8 @@ def database_away(t):
             for is_missing in (lambda: None, db.mkdir, lambda: db.symlink_to("/nowhere")):
                 is_missing()
                 c.start(1, wait=False)
-                eq(c.procs[1].wait(20), 1)
-                del c.procs[1]
-                assert f"no database in {db}, but there are values" in c.log(1).rsplit("--- start", 1)[-1], c.log(1)[-500:]
+                eq(c.wait_exit(1), 1)
+                assert f"no database in {db}, but there are values" in c.last_log(1), c.log(1)[-500:]
                 if db.is_dir():
                     db.rmdir()
             db.unlink()
@@ -347,7 +326,7 @@ def directory_gone(t):
         shutil.copytree(c.dir / "away", c.data_dir(3))
         with t.claim("a node whose data directory is gone stores nothing any more, and says so"):
             for i in (2, 3):
-                wait_until(lambda i=i: health(c, i) == 503, 20, f"/health of node-{i} is 503")
+                c.wait_health(i, 503)
                 assert f"data-directory-gone dir={c.data_dir(i)} " in c.log(i), c.log(i)[-500:]
             eq(c.http("GET", "/kv/a").body, b"1")
             eq(c.http("PUT", "/kv/a", b"2").status, 503)
@@ -371,7 +350,7 @@ def all_damaged(t):
         c.start(wait=False)
         with t.claim("if the stores of all nodes are damaged, the nodes wait, and no key is called \"not found\""):
             wait_until(lambda: all("recovery-waits" in c.log(i) for i in c.nodes()), 20, "all of them wait")
-            eq([health(c, i) for i in c.nodes()], [503] * 3)
+            eq([c.health(i).status for i in c.nodes()], [503] * 3)
             eq(c.http("GET", "/kv/k").status, 503)
         eq(c.stop(), [0, 0, 0])
         for i in c.nodes():

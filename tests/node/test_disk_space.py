@@ -1,6 +1,5 @@
 """test_disk_space.py - a full cluster says so and can be administered, and deleted values free their space."""
 import contextlib
-import json
 import os
 import pathlib
 import subprocess
@@ -9,9 +8,9 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.disks import SmallDiskCluster  # noqa: E402
-from clusters.elastic import join, run, throttled  # noqa: E402
+from clusters.elastic import join, throttled  # noqa: E402
 from features import wire  # noqa: E402
-from kvctl import kvctl  # noqa: E402
+from kvctl import kvctl, run  # noqa: E402
 from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, Cluster, connect, eq, soon, unavailable, wait_until  # noqa: E402
 from ports import free_ports
@@ -26,7 +25,7 @@ TOKENS_IN_BLOCKS = 200  # with that prefix and long names, the table exceeds 64 
 
 def offer(c, key, value, nodes):
     """Sends a write to these replicas, past the gateway's check for room. Returns their statuses."""
-    ring = int(c.http("GET", "/status").json()["ring"]["fingerprint"], 16)
+    ring = c.fingerprint()
     accept = wire.message(ring, "ACCEPT", key.encode(), value=value, ahead_s=15)
     return [c.http("POST", "/replica", accept, node=i).status for i in nodes]
 
@@ -77,7 +76,7 @@ def check_full_disks():
             fill(c)
             for k in range(30):
                 eq(c.http("PUT", f"/kv/refused-{k}", SMALL).status, 507)
-            status = json.loads(kvctl(c, "--json", "status", code=5).stdout)
+            status = run(c, "status", code=5)
             eq([(p["node"], p["kind"]) for p in status["problems"]], [(f"node-{i}", "low_space") for i in (1, 2)])
             for i, node in enumerate(status["nodes"][:2], 1):
                 assert c.metric(i, "kvfs_store_disk_room_bytes") < node["disk_total"] / 10 < node["disk_free"], node
@@ -102,7 +101,7 @@ def check_full_disks():
             c.kill9(4)
             fill(c)
             run(c, "node", "add", *join(c, 5))
-            eq(c.http("GET", "/status").json()["phase"], "stable")
+            eq(c.status()["phase"], "stable")
 
 
 with Claims() as t, Cluster(1, rf=1, base_port=BASE + 6, fsync="never") as idle:

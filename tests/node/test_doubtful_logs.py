@@ -3,7 +3,7 @@ import struct
 
 import pytest
 
-from failures.doubtful_logs import KEYS, assert_only_the_tail_is_lost, damage_last_write, fill, health
+from failures.doubtful_logs import KEYS, assert_only_the_tail_is_lost, damage_last_write, fill
 from kvtest import wait_until
 
 
@@ -15,7 +15,7 @@ def test_one_node_recovers_the_write_before_it_votes(make_cluster):
     cluster.start(3, wait=False)
     for _ in range(2):  # the first start drops the flaw
         cluster.start(1, wait=False)
-        wait_until(lambda: "waits for node-2" in health(cluster, 1), 30, "node-1 waits")
+        cluster.wait_health(1, 503, "waits for node-2")
         cluster.kill9(1)
     cluster.start(1, 2)
     assert cluster.replica(1, KEYS[0])[2].startswith(b"new-value")
@@ -29,7 +29,7 @@ def test_a_majority_waits_for_its_operator(make_cluster):
     cluster.start(wait=False)
     wait_until(lambda: all("recovery-waits" in cluster.log(i).rpartition("log-doubtful")[2] for i in cluster.nodes()),
                30, "all nodes wait")
-    assert any("--accept-data-loss loses only those" in health(cluster, i) for i in cluster.nodes())
+    assert any("--accept-data-loss loses only those" in cluster.health(i).text for i in cluster.nodes())
     cluster.stop()
     assert_only_the_tail_is_lost(cluster)
 
@@ -40,7 +40,7 @@ def test_the_only_copy_waits_for_its_operator(make_cluster):
     damage_last_write(cluster, 1)
     for _ in range(2):
         cluster.start(wait=False)
-        wait_until(lambda: "--accept-data-loss" in health(cluster, 1), 30, "the node says why it waits")
+        cluster.wait_health(1, 503, "--accept-data-loss")
         assert cluster.http("GET", f"/kv/{KEYS[0]}").status == 503
         assert cluster.stop() == [0]
     assert_only_the_tail_is_lost(cluster)
@@ -79,7 +79,7 @@ def test_zeros_over_several_synced_writes_raise_doubt(make_cluster):
     data = log.read_bytes()
     log.write_bytes(data[:data.index(values[0])].ljust(len(data), b"\0"))
     cluster.start(1, 3, wait=False)
-    wait_until(lambda: "waits for node-2" in health(cluster, 1), 30, "node-1 waits")
+    cluster.wait_health(1, 503, "waits for node-2")
     assert "log-doubtful" in cluster.log(1)
     cluster.start(2)
     cluster.wait("started", nodes=[1])

@@ -1,7 +1,5 @@
 """test_expiry.py - keys that expire: over HTTP, in backups and snapshots, amid faults, and on each store."""
-import contextlib
 import datetime
-import http.client
 import json
 import pathlib
 import sys
@@ -10,7 +8,8 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters import elastic  # noqa: E402
-from clusters.clocks import WallClocks  # noqa: E402
+from clusters.clocks import ClockedCluster
+from clusters.keys import list_keys, watching
 from kvctl import kvctl  # noqa: E402
 from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
@@ -19,14 +18,6 @@ from ports import free_ports
 BASE = free_ports()
 LONG = 100000
 DAY = 86400
-
-
-class ClockCluster(Cluster):
-    clocks = None
-
-    def command(self, i, extra=()):
-        self.clocks = self.clocks or WallClocks(self.dir)
-        return self.clocks.prefix(f"node-{i}") + super().command(i, extra)
 
 
 def put(key, ttl=None, node=1):
@@ -45,7 +36,7 @@ def seconds(text):
 
 
 def keys(prefix, node=1):
-    return [entry["key"] for entry in c.http("GET", f"/kv?prefix={prefix}", node=node).json()["keys"]]
+    return list_keys(c, f"prefix={prefix}", node=node)
 
 
 def await_expiry(prefix, not_before=0, node=1):
@@ -60,15 +51,6 @@ def await_expiry(prefix, not_before=0, node=1):
     wait_until(all_gone, 30, f"{prefix} expires")
 
 
-@contextlib.contextmanager
-def watching(prefix):
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", c.port(2), timeout=30)) as connection:
-        connection.request("GET", f"/watch?prefix={prefix}")
-        lines = map(json.loads, connection.getresponse())
-        next(lines)
-        yield (line for line in lines if "kind" in line)
-
-
 def check_restart():
     put("stays", LONG)
     for n in range(5):
@@ -80,7 +62,8 @@ def check_restart():
 
 
 with Claims() as t:
-    with ClockCluster(base_port=BASE) as c:
+    with ClockedCluster(base_port=BASE) as c:
+        c.start()
         with t.claim("responses and listings carry the expiry"):
             began, when = time.time(), put("a", LONG)
             assert began + LONG - 0.1 < seconds(when) < time.time() + LONG + 0.1
@@ -107,7 +90,7 @@ with Claims() as t:
                 put(key, 2)
             put("renewed/cleared")
             put("renewed/extended", LONG)
-            with watching("due/") as changes:
+            with watching(c, "due/", node=2) as changes:
                 when = put("due/k", 2)
                 await_expiry("due/", seconds(when))
                 eq(next(line for line in changes if line["kind"] == "delete")["key"], "due/k")
@@ -133,7 +116,7 @@ with Claims() as t:
             with t.claim(f"a clock that is off by {off} s neither hastens nor delays an expiry"):
                 put("hour", 3600, node=2)
                 c.clocks.set("node-1", off)
-                soon(lambda: abs(c.http("GET", "/status").json()["clock_skew_s"] - off) < 1, True)
+                soon(lambda: abs(c.status()["clock_skew_s"] - off) < 1, True)
                 began = time.time()
                 for n in range(9):
                     put(f"skewed/{n}", 2, node=1 + n % 3)

@@ -1,10 +1,9 @@
 """Downloads that hold most of a small node's memory neither stop an append, nor shorten the parts of an upload."""
 import os
-import socket
 
 import pytest
 
-from kvtest import soon
+from clusters.keys import start_download
 
 MIB = 1 << 20
 VIDEO = os.urandom(24 * MIB)
@@ -14,18 +13,13 @@ VIDEO = os.urandom(24 * MIB)
 def node(make_cluster):
     cluster = make_cluster(n=1, rf=1, args=["--memory", "256M"])
     assert cluster.http("PUT", "/kv/video", VIDEO).status == 201
-    soon(lambda: cluster.metric(1, "kvfs_memory_bytes"), 0)
+    cluster.wait_metric(1, "kvfs_memory_bytes", 0, 30)
     return cluster
 
 
 def start_viewers(node, stack, count):
     for _ in range(count):
-        sock = stack.enter_context(socket.socket())
-        sock.settimeout(60)
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-        sock.connect(("127.0.0.1", node.port(1)))
-        sock.sendall(b"GET /kv/video HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        assert sock.recv(12) == b"HTTP/1.1 200"
+        assert start_download(stack, node.port(1), "/kv/video").recv(12) == b"HTTP/1.1 200"
 
 
 def test_piped_appends_succeed_beside_32_viewers(node, stack):

@@ -40,17 +40,11 @@ def fill(path):
         return f.tell()
 
 
-def health(c):
-    with contextlib.suppress(OSError, http.client.HTTPException):
-        return c.http("GET", "/health", timeout=5).status
-    return None
-
-
 def keep_full_for_a_probe(c):
     """Takes all space that comes free, until the node has begun and ended a probe on the full disk."""
     def n_probes():
         fill(c.inside(1, "filler"))
-        return next(task["done"] for task in c.http("GET", "/status").json()["tasks"] if task["name"] == "store-watch")
+        return c.task(1, "store-watch")["done"]
 
     before = n_probes()
     wait_until(lambda: n_probes() >= before + 2, 60, "two probes end", interval_s=0.1)
@@ -103,7 +97,7 @@ def full_disk(t):
             for i in range(500, n):  # and all of its own data
                 slowest = max(slowest, delete(c, i, 20))
             wait_until(lambda: c.http("PUT", "/kv/new", b"x" * 1000).status in (200, 201), 20, "a value is stored")
-            wait_until(lambda: health(c) == 200, 30, "/health of the node is 200")
+            c.wait_health(1, 200)
             print(f"# {n} values; the slowest delete took {slowest:.1f} s", flush=True)
 
 

@@ -4,7 +4,8 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import numbers, run  # noqa: E402
+from clusters.elastic import numbers  # noqa: E402
+from kvctl import run
 from kvtest import Claims, eq, wait_until  # noqa: E402
 from clusters.tokens import TokenCluster  # noqa: E402
 

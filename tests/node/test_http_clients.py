@@ -6,7 +6,7 @@ from urllib.parse import quote, urlencode
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, Gateway, eq, raw, wait_until
+from kvtest import Claims, Cluster, eq, raw, wait_until
 from ports import free_ports
 
 BASE = free_ports()
@@ -101,7 +101,7 @@ def blanks(t, c):
 
 def readiness(t, c):
     with t.claim("/ready of a node and a gateway follows the quorum, while /health stays 200"):
-        with Gateway(c.config_path, BASE + 9, c.dir / "gateway.log") as gateway:
+        with c.gateway() as gateway:
             def await_ready(status):
                 for server in (c, gateway):
                     wait_until(lambda: server.http("GET", "/ready").status == status, 30, f"/ready is {status}")

@@ -32,9 +32,8 @@ def init(make_cluster, machine):
     host.config_path = machine.etc / "cluster.json"
 
     def start():
-        host.log_path(1).unlink(missing_ok=True)
         host.start(wait=False)
-        wait_until(lambda: "listening" in host.log(1), 60, "the node listens")
+        host.wait_logged(1, "listening")
 
     machine.actions = {"start": start, "stop": host.stop}
     return lambda n: make_cluster(SecuredCluster, n=n, base_port=host.base_port, start=False)
@@ -61,7 +60,7 @@ def test_a_cluster_forms_after_a_second_init(machine, init):
     machine.install(make_bundle(cluster, "node-1"))
     assert machine.warnings == ""
     cluster.start(2, 3)
-    assert cluster.http("GET", "/status").json()["nodes"][1]["addr"] == cluster.config["nodes"][1]["addr"]
+    assert cluster.status()["nodes"][1]["addr"] == cluster.config["nodes"][1]["addr"]
 
 
 def test_old_data_after_a_second_init_gets_a_warning(machine, init):

@@ -3,12 +3,12 @@ import contextlib
 import json
 import pathlib
 import random
-import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import CHANGE_LIMIT_S, address, check_placement, join, numbers, run, status, wait_phase
-from kvctl import kvctl
+from clusters.elastic import CHANGE_LIMIT_S, address, check_placement, join, numbers, status, wait_status
+from clusters.keys import create_all
+from kvctl import kvctl, run
 from kvtest import Claims, Cluster, eq, soon, wait_until
 from ports import free_ports
 
@@ -26,14 +26,9 @@ class Movable(Cluster):
 
 def fill(c):
     values = {f"key-{i}": random.Random(i).randbytes(60_000) for i in range(24)}
-    for key, value in values.items():
-        eq(c.http("PUT", f"/kv/{key}", value).status, 201)
+    create_all(c, values)
     c.wait("repaired")
     return values
-
-
-def wait_state(c, i, state):
-    wait_until(lambda: status(c, i).get("state") == state, CHANGE_LIMIT_S, f"node-{i} is {state}")
 
 
 def file_of(c, config):
@@ -60,11 +55,6 @@ def table_bytes(c, i):
     return total
 
 
-def refused(c, i, extra, code, text):
-    done = subprocess.run(c.command(i, extra), capture_output=True, text=True, timeout=60, check=False)
-    assert done.returncode == code and text in done.stderr, done
-
-
 @contextlib.contextmanager
 def running(c, i, extra=()):
     c.start(i, wait=False, extra=extra)
@@ -76,8 +66,8 @@ def running(c, i, extra=()):
 
 def check_growing(c, values):
     with t.claim("a node that is not in the file needs a valid --join, and leaves no directory"):
-        refused(c, 0, [], 1, "--join HOST:PORT")
-        refused(c, 0, ["--join", "8081"], 2, "--join 8081")
+        assert "--join HOST:PORT" in c.refused_start(0)
+        assert "--join 8081" in c.refused_start(0, "--join", "8081", code=2)
         assert not c.data_dir(0).exists()
     with t.claim("a waiting node is healthy but not ready, and says what to run"):
         [operand] = join(c, 0)
@@ -96,8 +86,7 @@ def check_growing(c, values):
         check_placement(c, values)
     with t.claim("an added node restarts on the stale file, with or without --join"):
         for extra in [], ["--join", address(c, 0)]:
-            c.stop(0)
-            c.start(0, extra=extra)
+            c.restart(0, extra=extra)
             eq(status(c, 0)["state"], "active")
     current = json.loads(kvctl(c, "config").stdout)
     for kind, config in ("stale", c.config), ("hand-edited", edited(c, 0, 1, 2, 3)), ("current", current):
@@ -107,7 +96,7 @@ def check_growing(c, values):
             check_placement(c, values)
     with t.claim("a store is refused under the file of another cluster"):
         c.stop(2)
-        refused(c, 2, file_of(c, {**current, "cluster_id": "0000000000000002"}), 1, current["cluster_id"])
+        assert current["cluster_id"] in c.refused_start(2, *file_of(c, {**current, "cluster_id": "0000000000000002"}))
         c.start(2)
 
 
@@ -121,15 +110,14 @@ def check_moving(c, values):
     with t.claim("an empty node at a member's former address waits, and supersedes nothing"):
         c.moved[9] = 3
         with running(c, 9, ["--id", "node-3"]):
-            wait_state(c, 9, "waiting")
+            wait_status(c, 9, state="waiting")
         c.wait("started", "ring")
     with t.claim("a removed node says so, forwards requests, and leads clients to the cluster"):
         run(c, "node", "remove", "node-1")
-        wait_state(c, 1, "removed")
+        wait_status(c, 1, state="removed")
         wait_until(lambda: table_bytes(c, 1) < 60_000, CHANGE_LIMIT_S, "node-1 has freed its space")
-        c.stop(1)
-        c.start(1, wait=False)
-        wait_state(c, 1, "removed")
+        c.restart(1, wait=False)
+        wait_status(c, 1, state="removed")
         eq(c.http("GET", "/health").json()["state"], "removed")
         key = list(values)[-1]
         eq(c.http("GET", f"/kv/{key}").body, values[key])
@@ -162,7 +150,7 @@ def check_single_founder(c, values):
         c.start(1, wait=False)
         c.wait("started", "ring")
         check_placement(c, values)
-        assert "new-cluster" not in c.log(1).rsplit("--- start", 1)[1] and "empty-store" in c.log(1), c.log(1)
+        assert "new-cluster" not in c.last_log(1) and "empty-store" in c.log(1), c.log(1)
     with t.claim("a wiped sole founder gives up the empty cluster that it founds"):
         replace_disk(c, 1)
         soon(lambda: len(status(c, 1).get("nodes", [])), 3, CHANGE_LIMIT_S)  # kvctl knows only this node
@@ -171,7 +159,7 @@ def check_single_founder(c, values):
     with t.claim("an empty node whose file names a cluster founds none, and waits until it is found"):
         c.stop(2, 3)
         replace_disk(c, 1, file_of(c, pinned))
-        wait_state(c, 1, "waiting")
+        wait_status(c, 1, state="waiting")
         c.start(2, 3, wait=False)
         c.wait("started", "ring")
         check_placement(c, values)
@@ -180,7 +168,7 @@ def check_single_founder(c, values):
         run(c, "ring", "set", "replication_factor=1")
         c.wait("started", "ring")
         damage_database(c, 2)
-        refused(c, 2, file_of(c, before), 1, "no other node has")
+        assert "no other node has" in c.refused_start(2, *file_of(c, before))
 
 
 with Claims() as t:
@@ -195,5 +183,5 @@ with Claims() as t:
         eq(c.http("PUT", "/kv/k", b"v").status, 201)
         c.moved[1] = 11
         run(c, "node", "move", "--force", f"node-1={address(c, 1)}")
-        wait_phase(c, 1, "stable")
+        wait_status(c, 1, phase="stable")
         soon(lambda: c.http("GET", "/kv/k").body, b"v")

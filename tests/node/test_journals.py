@@ -15,7 +15,7 @@ BASE = free_ports()
 
 def main():
     with Claims() as t, RedisCluster(n=3, base_port=BASE, on=[1]) as c:
-        ring = int(c.http("GET", "/status").json()["ring"]["fingerprint"], 16)
+        ring = c.fingerprint()
 
         def commit(tree, keys, nodes):
             value = wire.journal({key.encode(): key.encode() for key in keys})

@@ -1,13 +1,12 @@
 """test_key_operations.py - copy, move and deletion by prefix over HTTP."""
 import base64
-import io
 import pathlib
 import random
 import sys
-import tarfile
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from clusters.keys import tar_of_links
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, eq, metric, together, wait_until  # noqa: E402
 from ports import free_ports
@@ -42,16 +41,7 @@ def keys(prefix):
 
 def link(first, *others):
     """Makes a file with these names."""
-    out = io.BytesIO()
-    with tarfile.open(fileobj=out, mode="w") as tar:
-        info = tarfile.TarInfo(first)
-        info.size = len(first)
-        tar.addfile(info, io.BytesIO(first.encode()))
-        for name in others:
-            info = tarfile.TarInfo(name)
-            info.type, info.linkname = tarfile.LNKTYPE, first
-            tar.addfile(info)
-    kvctl(c, "restore", "-", input=out.getvalue())
+    kvctl(c, "restore", "-", input=tar_of_links((first.encode(), first, *others)))
     eq(call("PUT", f"/{first}", b"", If_None_Match="*").status, 412)  # clears the link's intent
 
 

@@ -6,7 +6,7 @@ import urllib.parse
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, connect, eq, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, connect, eq  # noqa: E402
 
 MAX = 64 << 20
 
@@ -141,7 +141,7 @@ def sizes(t, c):
 
     with t.claim("the refused values changed nothing, and the memory of all bodies is released"):
         assert c.http("GET", "/kv/big", timeout=60).body == big
-        wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 30, "kvfs_memory_bytes is 0")
+        c.wait_metric(1, "kvfs_memory_bytes", 0, 30)
 
 
 with Claims() as t, Cluster(config={"max_value_size": MAX}) as c:

@@ -417,7 +417,7 @@ def main():
         errors(t, c)
         listings(t, c)
         with t.claim("/status describes every node and the ring, and /metrics is Prometheus text"):
-            s = c.http("GET", "/status").json()
+            s = c.status()
             eq([(n["id"], n["alive"]) for n in s["nodes"]], [(f"node-{i}", True) for i in (1, 2, 3)])
             eq((s["ring"]["total_vnodes"], s["ring"]["hash"], s["ring"]["replication_factor"]), (300, "fnv1a", 3))
             m = c.http("GET", "/metrics")

@@ -1,16 +1,15 @@
 """kvctl's command line, status and upgrade."""
 import contextlib
 import datetime
-import http.server
+import functools
 import itertools
 import json
 import pathlib
-import subprocess
 import sys
-import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvctl import KVCTL, kvctl  # noqa: E402
+from clusters.stand_ins import json_handler, serving
+from kvctl import kvctl, run  # noqa: E402
 from kvtest import Claims, Cluster, eq, soon  # noqa: E402
 from ports import free_ports
 
@@ -19,7 +18,7 @@ BASE_PORT = free_ports()
 
 def diagnosis(cluster):
     """Returns the exit code, the problems, and which nodes may stop."""
-    done = subprocess.run([KVCTL, "status", "--json", "--config", cluster.config_path], capture_output=True, timeout=60)
+    done = kvctl(cluster, "status", "--json", code=None)
     status = json.loads(done.stdout)
     assert all(p["cause"] and p["next_step"] for p in status["problems"])
     problems = [f"{p.get('node', 'cluster')} {p['kind']}" for p in status["problems"]]
@@ -28,22 +27,13 @@ def diagnosis(cluster):
 
 @contextlib.contextmanager
 def replaying(cluster, documents):
-    """Serves documents[i] in place of the stopped node i. The member "status" sets the HTTP status.
-
-    A document may also be a function of the request's path."""
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_GET(self):
-            document = documents[self.server.server_port - cluster.base_port]
-            document = document(self.path) if callable(document) else document
-            self.send_response_only(document.get("status", 200))
-            self.end_headers()
-            self.wfile.write(json.dumps(document).encode())
+    """Serves documents[i] in place of the stopped node i. A document may also be a function of the request's path."""
+    def document_at(i, path):
+        return documents[i](path) if callable(documents[i]) else documents[i]
 
     with contextlib.ExitStack() as stack:
         for i in cluster.nodes():
-            server = stack.enter_context(http.server.HTTPServer(("127.0.0.1", cluster.port(i)), Handler))
-            threading.Thread(target=server.serve_forever, args=[0.02]).start()
-            stack.callback(server.shutdown)
+            stack.enter_context(serving(cluster.port(i), json_handler(functools.partial(document_at, i))))
         yield
 
 
@@ -133,7 +123,7 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory") as c:
     with t.claim("status finds no problem in a new cluster"):
         soon(lambda: diagnosis(c), (0, [], [1, 2, 3]))
     soon(lambda: [node["copies"]["state"] for i in c.nodes()
-                  for node in c.http("GET", "/status", node=i).json()["nodes"] if "copies" in node], ["complete"] * 6)
+                  for node in c.status(i)["nodes"] if "copies" in node], ["complete"] * 6)
     healthy = {i: c.http("GET", "/status", node=i).body for i in c.nodes()}
 
     with t.claim("with one node down, no other may stop"):
@@ -170,7 +160,7 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory") as c:
             del documents[2]["tasks"]
             text = kvctl(c, "status", "--tasks").stdout
             assert b"failing (7 s)" in text and b"a\\x1b[2J\\x0ab" in text and b"\x1b" not in text, text
-            eq(json.loads(kvctl(c, "--json", "status").stdout)["nodes"][1]["tasks"], [])
+            eq(run(c, "status")["nodes"][1]["tasks"], [])
 
         with t.claim("a refused token exits with 4, and is not called an outage"):
             documents.update({i: {"status": 401, "detail": "unknown token"} for i in c.nodes()})
@@ -182,7 +172,7 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory") as c:
         for spoil in "hash=fnv1a", "virtual_nodes=1":
             if spoil != "hash=fnv1a":  # the default
                 kvctl(four, "ring", "set", spoil, "replication_factor=2", "--yes")
-            [problem] = json.loads(kvctl(four, "--json", "status", code=5).stdout)["problems"]
+            [problem] = run(four, "status", code=5)["problems"]
             eq(problem["kind"], "uneven_ring")
             command = problem["next_step"].split("'")[1]
             eq(four.http("GET", "/ring").json()["uneven"]["command"], command)

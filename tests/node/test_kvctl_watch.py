@@ -9,8 +9,8 @@ from urllib.parse import quote
 
 import pytest
 
-from clusters.elastic import join, run
-from kvctl import KVCTL, kvctl
+from clusters.elastic import join
+from kvctl import KVCTL, kvctl, run
 from kvtest import ROOT, soon, wait_until
 from clusters.secured import SecuredCluster
 from features.watching import LIMIT_S, Watch, start_watch

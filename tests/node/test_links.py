@@ -1,17 +1,14 @@
 """test_links.py - hard links over HTTP, for tokens, and in backups. A restore makes the links."""
-import contextlib
-import http.client
-import io
 import json
 import os
 import pathlib
 import random
 import subprocess
 import sys
-import tarfile
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from clusters.keys import tar_of_links, watching
 from features import wire  # noqa: E402
 from features.backups import files_of  # noqa: E402
 from kvctl import kvctl  # noqa: E402
@@ -21,21 +18,6 @@ from clusters.tokens import TokenCluster, bearer  # noqa: E402
 
 BASE = free_ports()
 LARGE = random.Random(1).randbytes(3 << 20)
-
-
-def tar_of_links(*files):
-    """Each file is its value, followed by its names."""
-    out = io.BytesIO()
-    with tarfile.open(fileobj=out, mode="w") as tar:
-        for value, first, *others in files:
-            info = tarfile.TarInfo(first)
-            info.size = len(value)
-            tar.addfile(info, io.BytesIO(value))
-            for name in others:
-                info = tarfile.TarInfo(name)
-                info.type, info.linkname = tarfile.LNKTYPE, first
-                tar.addfile(info)
-    return out.getvalue()
 
 
 def settle(name):
@@ -63,16 +45,6 @@ def groups(prefix):
     for key, entry in listed(prefix).items():
         files.setdefault(entry.get("link_id", key), []).append(key)
     return sorted(files.values())
-
-
-@contextlib.contextmanager
-def watching(prefix, token="admin"):
-    """Yields the lines about changes on node 1."""
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", c.port(1), timeout=20)) as connection:
-        connection.request("GET", f"/watch?prefix={prefix}", headers=bearer(c.tokens[token]))
-        lines = map(json.loads, connection.getresponse())
-        next(lines)
-        yield (line for line in lines if "kind" in line)
 
 
 def check_one_file(names, value):
@@ -133,7 +105,7 @@ with Claims() as t:
             link_id = listed("seen/")["seen/a"]["link_id"]
             for deleted in "unseen/c", "unseen/b":  # the second moves the file to an internal key
                 eq(call("DELETE", deleted).status, 204)
-                with watching("seen/") as changes:
+                with watching(c, "seen/", bearer(c.tokens["admin"])) as changes:
                     version = call("PUT", "seen/a", b"w").json()["version"]
                     line = next(line for line in changes if line["version"] == version)
                 eq((line["link_id"], line["kind"], line.get("key")), (link_id, "put", None))
@@ -141,7 +113,7 @@ with Claims() as t:
         # This is the first use of team/, so that the watcher sees no background write of an earlier case.
         with t.claim("a prefix token learns nothing of a file beyond its prefix, and cannot change it"):
             make((b"secret", "other/a", "other/hidden", "team/window"))
-            with watching("team/", "team") as changes:
+            with watching(c, "team/", bearer(c.tokens["team"])) as changes:
                 eq(call("POST", "other/a?append", b"!").status, 200)
                 eq(call("PUT", "team/last", b"").status, 201)
                 eq(next(line for line in changes if line.get("key") != "team/window").get("key"), "team/last")

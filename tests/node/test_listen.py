@@ -1,6 +1,5 @@
 """test_listen.py - which address a node binds, and what it says about it."""
 import os
-import subprocess
 import sys
 
 sys.dont_write_bytecode = True
@@ -26,8 +25,7 @@ with Claims() as t:
 
     with Cluster(2, BASE, rf=2, start=False) as c:
         with t.claim("a malformed --listen is refused by name"):
-            run = subprocess.run(c.command(1, ["--listen", "8081"]), capture_output=True, text=True, timeout=60)
-            assert run.returncode == 1 and "--listen 8081" in run.stderr, run
+            assert "--listen 8081" in c.refused_start(1, "--listen", "8081")
         with t.claim("a node that waits for a peer names --listen, and does not warn of localhost"):
             c.start(1, wait=False)
             assert "--listen" in logged(c, "recovery-waits"), c.log(1)

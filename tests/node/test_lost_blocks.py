@@ -1,8 +1,6 @@
 """test_lost_blocks.py - a recovery that may lose data ends although the blocks of a key's newest record are lost."""
 import os
 
-from kvtest import wait_until
-
 
 def test_a_record_that_one_node_has_without_its_blocks_is_given_up(make_cluster):
     cluster = make_cluster(n=3)
@@ -16,6 +14,6 @@ def test_a_record_that_one_node_has_without_its_blocks_is_given_up(make_cluster)
         os.truncate(path, 0)
     cluster.wipe(3)
     cluster.start(wait=False, extra=["--accept-data-loss"])
-    wait_until(lambda: "key-lost key=lost" in cluster.log(3), 90, "node-3 gives the key up")
+    cluster.wait_logged(3, "key-lost key=lost", 90)
     cluster.wait("started", nodes=[3])
     assert cluster.http("GET", "/kv/kept", node=3).body == b"small"

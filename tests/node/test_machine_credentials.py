@@ -1,11 +1,9 @@
 """test_machine_credentials.py - kvctl on machines whose tokens or keys are missing."""
-import json
 import shutil
-import subprocess
 
 import pytest
 
-from kvctl import KVCTL, kvctl
+from kvctl import kvctl, problems
 from kvtest import soon
 from clusters.secured import SecuredCluster
 
@@ -13,11 +11,6 @@ from clusters.secured import SecuredCluster
 @pytest.fixture
 def cluster(make_cluster):
     return make_cluster(SecuredCluster, n=1)
-
-
-def problems(cluster, *options):
-    done = subprocess.run([KVCTL, *options, "--json", "status"], cwd=cluster.dir, capture_output=True, check=False)
-    return [problem["kind"] for problem in json.loads(done.stdout)["problems"]]
 
 
 def test_a_key_that_stays_unusable_is_a_problem(cluster):
@@ -32,7 +25,7 @@ def test_a_key_that_stays_unusable_is_a_problem(cluster):
 def test_the_file_of_another_cluster_is_a_problem(cluster):
     original = shutil.copy(cluster.config_path, cluster.dir / "original.json")
     cluster.configure(nodes=[{"id": "stranger", "addr": f"127.0.0.1:{cluster.port(1) + 1}"}])
-    soon(lambda: problems(cluster, "--config", original), ["task_failing"], 60)
+    soon(lambda: problems(None, "--config", original), ["task_failing"], 60)
     shutil.copy(original, cluster.config_path)
     soon(lambda: problems(cluster), [])
 

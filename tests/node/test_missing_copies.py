@@ -1,16 +1,15 @@
 """Nodes that cannot store their copies: what status says about it, and what clients see."""
-import json
 import os
 import re
-import subprocess
 import time
 
 import pytest
 
 import kvtest
 from clusters.disks import ShimCluster
-from clusters.elastic import join, run
-from kvctl import KVCTL
+from clusters.elastic import join
+from clusters.keys import put_all
+from kvctl import run
 from kvtest import soon, wait_until
 from clusters.networked import NetworkedCluster
 
@@ -18,9 +17,7 @@ VALUES = {"d/small": os.urandom(5000), "d/large": os.urandom(2 << 20)}
 
 
 def status(cluster):
-    done = subprocess.run([KVCTL, "status", "--json", "--config", cluster.config_path], capture_output=True, timeout=60,
-                          check=False)
-    return json.loads(done.stdout)
+    return run(cluster, "status", code=None)
 
 
 def may_stop(cluster):
@@ -34,11 +31,6 @@ def lacking(cluster):
 def fill(cluster, *nodes):
     for i in nodes:
         cluster.fault(i, "room reserve 28\n")
-
-
-def store(cluster, values, node=1):
-    for key, value in values.items():
-        assert cluster.http("PUT", f"/kv/{key}", value, node=node).status // 100 == 2
 
 
 def assert_readable(cluster, values, node):
@@ -56,7 +48,7 @@ def cluster(make_cluster):
 def test_status_follows_a_node_that_fills_and_empties(cluster):
     soon(lambda: may_stop(cluster), [1, 2, 3])
     fill(cluster, 3)
-    store(cluster, VALUES)
+    put_all(cluster, VALUES)
     assert set(may_stop(cluster)) <= {3}
     soon(lambda: [node["missing"] for node in status(cluster)["nodes"]], [0, 0, len(VALUES)])
     assert (may_stop(cluster), lacking(cluster)) == ([3], {"node-3"})
@@ -73,7 +65,7 @@ def test_status_follows_a_node_that_fills_and_empties(cluster):
 
 def test_a_call_that_needs_the_full_node_fails_and_names_it(cluster):
     fill(cluster, 3)
-    store(cluster, VALUES)
+    put_all(cluster, VALUES)
     cluster.stop(1)
     paths = [*(f"/kv/{key}" for key in VALUES), "/kv?prefix=d/"]
     for response in kvtest.together(*(lambda p=p: cluster.http("GET", p, node=2, timeout=60) for p in paths)):
@@ -83,7 +75,7 @@ def test_a_call_that_needs_the_full_node_fails_and_names_it(cluster):
 
 def test_a_mount_logs_the_full_node(cluster, make_mount):
     fill(cluster, 3)
-    store(cluster, VALUES)
+    put_all(cluster, VALUES)
     cluster.stop(1)
     mount = make_mount(kvtest.SHORT_TIMEOUT)
     with pytest.raises(OSError, match="Host is down"):
@@ -98,7 +90,7 @@ def test_a_node_can_be_added_when_every_disk_is_full_and_lacks_other_keys(make_c
     for i in cluster.nodes():  # too quickly for the others to catch up
         fill(cluster, i)
         more = {f"{i}/{k}": os.urandom(size) for k, size in enumerate([5000, 200_000] * 4)}
-        store(cluster, more)
+        put_all(cluster, more)
         values |= more
         cluster.no_fault(i)
     fill(cluster, 1, 2, 3)
@@ -114,7 +106,7 @@ def test_a_node_can_be_added_when_every_disk_is_full_and_lacks_other_keys(make_c
 
 def test_a_node_recovers_beside_a_full_one(cluster):
     fill(cluster, 3)
-    store(cluster, VALUES)
+    put_all(cluster, VALUES)
     cluster.stop(1)
     cluster.wipe(1)
     cluster.start(1)
@@ -123,9 +115,9 @@ def test_a_node_recovers_beside_a_full_one(cluster):
 
 
 def test_nodes_may_stop_while_clients_write_all_the_time(cluster):
-    with kvtest.meanwhile(4, lambda i, _: store(cluster, {f"k{i}": os.urandom(100)})):
+    with kvtest.meanwhile(4, lambda i, _: put_all(cluster, {f"k{i}": os.urandom(100)})):
         cluster.stop(3)
-        store(cluster, VALUES)
+        put_all(cluster, VALUES)
         cluster.start(3)
         soon(lambda: may_stop(cluster), [1, 2, 3])
         assert [cluster.replica(3, key)[2] for key in VALUES] == list(VALUES.values())
@@ -136,7 +128,7 @@ def test_a_node_that_gets_no_large_packets_is_no_copy(make_cluster):
     cluster = make_cluster(NetworkedCluster)
     soon(lambda: may_stop(cluster), [1, 2, 3])
     cluster.machines.drop_large_packets("node-3")
-    store(cluster, VALUES)
+    put_all(cluster, VALUES)
     assert set(may_stop(cluster)) <= {3}
     wait_until(lambda: "node-3" in lacking(cluster), 90, "status reports node-3", 0.5)
     soon(lambda: may_stop(cluster), [3])
@@ -145,17 +137,17 @@ def test_a_node_that_gets_no_large_packets_is_no_copy(make_cluster):
 @pytest.mark.root
 def test_a_slow_node_is_no_copy_of_a_large_file_beside_a_writer(make_cluster):
     def copies():
-        nodes = cluster.http("GET", "/status", node=3).json()["nodes"]
+        nodes = cluster.status(3)["nodes"]
         return [(node["copies"]["state"], node["copies"]["needed"]) for node in nodes[:2]]
 
     def write(_, n):
-        store(cluster, {f"small/{n}": b"x"})
+        put_all(cluster, {f"small/{n}": b"x"})
         time.sleep(0.02)
 
     cluster = make_cluster(NetworkedCluster)
     soon(copies, [("complete", False)] * 2)
     cluster.machines.limit("node-3", 5)
-    store(cluster, {"large": os.urandom(96 << 20)})
+    put_all(cluster, {"large": os.urandom(96 << 20)})
     with kvtest.meanwhile(1, write):
         assert set(may_stop(cluster)) <= {3}
         wait_until(lambda: all(state != "complete" and needed for state, needed in copies()), 60,

@@ -14,7 +14,7 @@ from features.backups import MIB
 from features.offsite import LIMIT_S, Proxy, delete, keys_of, put, stored, unfinished_restores
 from features.offsite_fixtures import empty_repository, one_node, own_repository  # noqa: F401
 from kvctl import KVCTL, kvctl
-from kvtest import unavailable, wait_until
+from kvtest import flip_bit, unavailable, wait_until
 
 pytestmark = pytest.mark.root
 
@@ -153,11 +153,6 @@ def test_many_files_take_few_commands_and_no_mount(cluster, repository, proxy):
 
 # --- damage ---
 
-def flip(pack, offset):
-    data = bytearray(pack.read_bytes())
-    data[offset] ^= 1
-    pack.write_bytes(data)
-
 
 def largest_pack(repository):
     return max(repository.packs(), key=lambda path: path.stat().st_size)
@@ -168,7 +163,7 @@ def largest_pack(repository):
 def test_damage_costs_one_file_which_is_never_stored(cluster, repository, space, name):
     files = {**team(6, 10), "team/Re": b"intact"}
     back_up(cluster, repository, {**files, name: random.randbytes(6 * MIB)})
-    flip(largest_pack(repository), 5 * MIB)
+    flip_bit(largest_pack(repository), 5 * MIB)
     put(cluster, {f"back/{name}": b"stays", "back/extra": b"stays"})
     errors = repository.offsite(cluster, "restore", "--into=back", "--delete", f"--space={space}", code=1).stderr
     assert errors.count("cannot restore") == 1
@@ -180,7 +175,7 @@ def test_a_damaged_directory_costs_only_its_files(cluster, repository):
     back_up(cluster, repository, {f"{directory}/{name}": name.encode() for directory in "abc" for name in "xy"})
     tree = repository.blobs_by_path(repository.snapshots()[-1]["tree"])["/files/b"][-1]
     (pack, place), = ((pack, place) for blob, pack, place in repository.blobs() if blob == tree)
-    flip(pack, place.start + 20)
+    flip_bit(pack, place.start + 20)
     errors = repository.offsite(cluster, "restore", "--into=back", "--restic-options=--no-cache", code=1).stderr
     assert errors.count("cannot restore 'back/b/") == 2
     assert stored(cluster, "back/") == {"a/x": b"x", "a/y": b"y", "c/x": b"x", "c/y": b"y", "other": b"other"}
@@ -286,6 +281,6 @@ def test_the_holes_of_a_sparse_file_are_skipped_on_request(cluster, mount, repos
             assert (st.st_size, st.st_blocks * 512, os.pread(image.fileno(), MIB, size // 2)) == (size, MIB, data)
     assert (mount.path / "all/link").samefile(mount.path / "all/disk[1].raw")
 
-    flip(largest_pack(repository), MIB // 2)
+    flip_bit(largest_pack(repository), MIB // 2)
     assert "cannot restore 'last/link'" in repository.offsite(cluster, "restore", "--into=last", code=1).stderr
     assert stored(cluster, "last/") == {"z": b"z"}

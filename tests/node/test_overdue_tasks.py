@@ -1,34 +1,10 @@
 """test_overdue_tasks.py - a task that does not finish is reported, and a healthy one is not."""
-import json
-import subprocess
-
-from kvctl import KVCTL, kvctl
-from kvtest import Cluster, soon
-from clusters.clocks import WallClocks
+from clusters.clocks import ClockedCluster
+from kvctl import kvctl, problems
+from kvtest import soon
 from clusters.disks import ShimCluster
 
 YEAR_S = 365 * 86400
-
-
-class ClockCluster(Cluster):
-    """All nodes share a wall clock that a test can set."""
-
-    def __init__(self, **kw):
-        super().__init__(start=False, **kw)
-        self.clocks = WallClocks(self.dir)
-
-    def command(self, i, extra=()):
-        return [*self.clocks.prefix("all"), *super().command(i, extra)]
-
-
-def problems(cluster):
-    done = subprocess.run([KVCTL, "--config", cluster.config_path, "--json", "status"], capture_output=True,
-                          check=False)
-    return [problem["kind"] for problem in json.loads(done.stdout)["problems"]]
-
-
-def task(cluster, name):
-    return next(task for task in cluster.http("GET", "/status").json()["tasks"] if task["name"] == name)
 
 
 def test_a_scrub_that_hangs_is_overdue_also_after_a_crash_until_it_finishes(make_cluster):
@@ -41,7 +17,7 @@ def test_a_scrub_that_hangs_is_overdue_also_after_a_crash_until_it_finishes(make
     assert cluster.metric(1, 'kvfs_task_unfinished_seconds{task="scrub"}') > 6
     assert cluster.metric(1, 'kvfs_task_limit_seconds{task="scrub"}') == 6
 
-    soon(lambda: task(cluster, "scrub")["unfinished_s"] > 9, True)
+    soon(lambda: cluster.task(1, "scrub")["unfinished_s"] > 9, True)
     cluster.kill9(1)
     cluster.start()
     assert problems(cluster) == ["scrub_overdue"]
@@ -50,10 +26,10 @@ def test_a_scrub_that_hangs_is_overdue_also_after_a_crash_until_it_finishes(make
 
 
 def test_a_clock_that_jumps_makes_no_task_overdue(make_cluster):
-    cluster = make_cluster(ClockCluster, n=1, rf=1)
-    cluster.clocks.set("all", -YEAR_S)
+    cluster = make_cluster(ClockedCluster, n=1, rf=1)
+    cluster.clocks.set("node-1", -YEAR_S)
     cluster.start()
     soon(lambda: "last" in cluster.repair(1)["scrub"], True)
-    cluster.clocks.set("all", 0)
+    cluster.clocks.set("node-1", 0)
     assert cluster.repair(1)["scrub"]["age_s"] >= YEAR_S
     soon(lambda: problems(cluster), [])  # the node reports a skew until it has probed itself

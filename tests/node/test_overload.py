@@ -13,6 +13,7 @@ import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from clusters.keys import start_download
 from kvtest import Claims, Cluster, Threads, connect, eq, read_all, request, wait_until  # noqa: E402
 from ports import free_ports
 
@@ -66,11 +67,6 @@ def holdings(c):
     return got, max(pools.values(), default=0)
 
 
-def metric(c, name, node=1):
-    text = c.http("GET", "/metrics", node=node).body.decode()
-    return float(text.split(f"\n{name} ")[1].split("\n")[0])
-
-
 # --- other clients --------------------------------------------------------------------------------
 
 
@@ -107,6 +103,10 @@ class Others(threading.Thread):
         n = self.n
         wait_until(lambda: self.n > n, 20, "the round under way ends")
         self.bad = [(name, e) for name, e in self.bad if not isinstance(e, Refused)]
+
+    def wait_served(self):
+        before = self.reached
+        wait_until(lambda: self.reached > before + 5, 20, "the other clients are served")
 
     def ask(self, *args, **kwargs):
         a = self.c.http(*args, timeout=30, **kwargs)
@@ -166,11 +166,10 @@ def connections(t, c):
         with t.claim(f"with 2000 {what}, health, status, other nodes and new clients are still answered"):
             with others(c) as o, contextlib.ExitStack() as socks:
                 o.bear(crowd(c, 2000, data, socks), 1536)
-                before = o.reached
-                wait_until(lambda: o.reached > before + 5, 20, "the other clients are served")
+                o.wait_served()
                 a = request(c.port(1), "PUT", "/kv/new", b"new")
                 assert a.status in (200, 201, 503), a
-            wait_until(lambda: metric(c, "kvfs_http_connections") < 100, 20, "the connections are closed")
+            wait_until(lambda: c.metric(1, "kvfs_http_connections") < 100, 20, "the connections are closed")
 
 
 def of_mounts(t, c):
@@ -182,8 +181,7 @@ def of_mounts(t, c):
             for _ in range(21):
                 socks = crowd(c, 100, message, stack)
                 wait_until(lambda: n_open(socks) == 0, 20, "they are answered")  # noqa: B023
-            before = o.reached
-            wait_until(lambda: o.reached > before + 5, 20, "the other clients are served")
+            o.wait_served()
             eq(request(c.port(1), "PUT", "/kv/others", b"x").status, 200)
             eq(read_all(oldest).count(b"HTTP/1.1"), 1, "closed without an answer, it is replaced and the request sent again")
 
@@ -195,7 +193,7 @@ def of_busy_mounts(t, c):
             for size, n in ((1, 700), (100, 900)):  # the longer ones are still arriving
                 for _ in range(n // 100):
                     crowd(c, 100, message % size, stack)
-            wait_until(lambda: metric(c, "kvfs_http_connections") > 1500, 20, "they are accepted")
+            wait_until(lambda: c.metric(1, "kvfs_http_connections") > 1500, 20, "they are accepted")
             eq({request(c.port(1), "GET", "/health").status for _ in range(50)}, {200})
 
 
@@ -204,32 +202,24 @@ def never_read(t, c, size):
     with t.claim(f"with 100 clients that never read their answers of {size >> 20} MiB, others are still served, and the "
                  "memory is released"):
         with others(c) as o, contextlib.ExitStack() as stack:
-            socks = [stack.enter_context(socket.socket()) for _ in range(100)]
-            for s in socks:
-                s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-                s.connect(("127.0.0.1", c.port(1)))
-                s.sendall(b"GET /kv/big HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            before = o.reached
-            wait_until(lambda: o.reached > before + 5, 20, "the other clients are served")
+            socks = [start_download(stack, c.port(1), "/kv/big") for _ in range(100)]
+            o.wait_served()
             wait_until(lambda: n_open(socks) == 0, 20, "all answers have begun")
             eq(c.http("PUT", "/kv/others", b"x").status, 200, "they leave room for bodies")
             for key, value in (("others", b"x"), ("big", bytes(size))):
                 a = c.http("GET", f"/kv/{key}")
                 assert a.status == 503 or a.body == value, a
-        wait_until(lambda: metric(c, "kvfs_memory_bytes") == 0, 30, "no memory is held")
+        c.wait_metric(1, "kvfs_memory_bytes", 0, 30)
 
 
 def unread_answers(t, c):
     Threads(10, lambda i: [c.http("PUT", f"/kv/long/{i}{k}" + 4000 * "x", b"") for k in range(50)]).join()
     c.http("PUT", "/kv/big", bytes(9 << 20))
     for what, path in (("a listing", "/kv?prefix=long/"), ("a node's own copy", "/replica/big")):
-        with t.claim(f"{what} that its client does not read counts as memory in use"), socket.socket() as s:
-            s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-            s.connect(("127.0.0.1", c.port(1)))
-            s.sendall(f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
-            eq(s.recv(15), b"HTTP/1.1 200 OK")
-            assert metric(c, "kvfs_memory_bytes") >= 1 << 20
-        wait_until(lambda: metric(c, "kvfs_memory_bytes") == 0, 30, "no memory is held")
+        with t.claim(f"{what} that its client does not read counts as memory in use"), contextlib.ExitStack() as stack:
+            eq(start_download(stack, c.port(1), path).recv(15), b"HTTP/1.1 200 OK")
+            assert c.metric(1, "kvfs_memory_bytes") >= 1 << 20
+        c.wait_metric(1, "kvfs_memory_bytes", 0, 30)
 
 
 def put_heavy(port, k):
@@ -253,22 +243,22 @@ def heavy(t, c):
         for k in range(20):
             a = c.http("HEAD", f"/kv/heavy/{k}", node=3)
             eq((a.status, a.headers.get("Content-Length")), (200, str(HEAVY)), f"heavy/{k}")
-        wait_until(lambda: metric(c, "kvfs_memory_bytes") == 0, 20, "slow replicas have received everything")
+        c.wait_metric(1, "kvfs_memory_bytes", 0, 20)
         eq(put_heavy(c.port(1), 99), 201, "one more")
 
 
 def slow_replica(t, c):
     with t.claim("a value counts as memory in use while it is still being sent to a frozen replica, and no longer"):
         c.wait("started")
-        wait_until(lambda: metric(c, "kvfs_memory_bytes") == 0, 30, "no memory is held")
+        c.wait_metric(1, "kvfs_memory_bytes", 0, 30)
         c.sigstop(3)
         try:
             eq(c.http("PUT", "/kv/frozen", b"z" * (4 << 20)).status, 201, "acknowledged by the others")
-            held = metric(c, "kvfs_memory_bytes")
-            alive = c.http("GET", "/status").json()["nodes"][2]["alive"]
+            held = c.metric(1, "kvfs_memory_bytes")
+            alive = c.status()["nodes"][2]["alive"]
         finally:
             c.sigcont(3)
-        wait_until(lambda: metric(c, "kvfs_memory_bytes") == 0, 30, "released when the replica has received the value")
+        c.wait_metric(1, "kvfs_memory_bytes", 0, 30)
         assert held >= 2 << 20 or not alive, held  # a node that is considered down is sent nothing
 
 
@@ -287,9 +277,8 @@ def few_descriptors(t):
             with t.claim(f"with 512 descriptors and 800 {what}, everybody else is still answered"):
                 with others(c) as o, contextlib.ExitStack() as socks:
                     o.bear(crowd(c, 800, data, socks), 144)
-                    n = o.reached
-                    wait_until(lambda: o.reached > n + 5, 20, "the other clients are served")
-                wait_until(lambda: metric(c, "kvfs_http_connections") < 40, 20, "the connections are closed")
+                    o.wait_served()
+                wait_until(lambda: c.metric(1, "kvfs_http_connections") < 40, 20, "the connections are closed")
         with t.claim("with 512 descriptors, 200 concurrent writes each get 2xx or 503, and those that get 2xx are stored"):
             with others(c) as o:
                 put = lambda k: c.http("PUT", f"/kv/storm/{k}", b"z" * 100_000, node=1 + k % 3, timeout=30)  # noqa: E731
@@ -310,13 +299,13 @@ def nothing_is_left(t, c, before, who):
         def is_released():
             got, largest_pool = holdings(c)
             return largest_pool <= POOL_MAX and all(
-                got[i][0] <= sockets and got[i][1:] == (files, threads) and metric(c, "kvfs_memory_bytes", i) == 0
+                got[i][0] <= sockets and got[i][1:] == (files, threads) and c.metric(i, "kvfs_memory_bytes") == 0
                 for i, (sockets, files, threads) in before.items())
 
         try:
             wait_until(is_released, 20, "everything is released")
         finally:
-            memory = [metric(c, "kvfs_memory_bytes", i) for i in c.nodes()]
+            memory = [c.metric(i, "kvfs_memory_bytes") for i in c.nodes()]
             print(f"# before {before}, after {holdings(c)}, memory {memory}", flush=True)
 
 

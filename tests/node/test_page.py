@@ -9,9 +9,9 @@ import urllib.parse
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from host.browser import DOWN, ENTER, LIMIT_S, TAB, chromium  # noqa: E402
-from clusters.elastic import fill, join, run, throttled  # noqa: E402
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Cluster, Gateway, eq, soon, wait_until  # noqa: E402
+from clusters.elastic import fill, join, throttled  # noqa: E402
+from kvctl import kvctl, run  # noqa: E402
+from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
 from ports import free_ports
 from clusters.secured import SecuredCluster  # noqa: E402
 
@@ -223,7 +223,7 @@ with Claims() as t, chromium(BASE) as page:
         check_faults(cluster)
 
         with t.claim("a gateway serves the page too"):
-            with Gateway(cluster.config_path, BASE + 5, cluster.dir / "gateway.log") as gateway:
+            with cluster.gateway() as gateway:
                 page.open(f"http://localhost:{gateway.wait_ready().port}/")
                 page.expect("[data-label='Live keys']", ["55\n0 tombstones"] * 3)
         check_move(cluster)

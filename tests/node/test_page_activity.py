@@ -5,7 +5,7 @@ import pytest
 
 from clusters.secured import SecuredCluster
 from host.browser import ENTER, chromium
-from kvctl import kvctl
+from kvctl import create_token
 from kvtest import soon
 
 MARKUP = "<img src=x onerror=alert(1)>"
@@ -30,7 +30,7 @@ def test_only_an_admin_sees_them_and_only_as_text(cluster):
     for key in "a", "b":
         for method, status in ("PUT", 201), ("DELETE", 204):
             assert cluster.http(method, f"/kv/{quote(MARKUP)}/{key}", b"", label).status == status
-    writer = kvctl(cluster, "token", "create", "writer").stdout.decode().strip()
+    writer = create_token(cluster, "writer")
     with chromium(cluster.port(50)) as browser:
         browser.emulate(1200, 1400, "light")
         sign_in(browser, cluster, cluster.admin_token)

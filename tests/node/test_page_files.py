@@ -6,10 +6,10 @@ from urllib.parse import quote
 
 import pytest
 
-from host.browser import DELETE, END, ENTER, ESCAPE, LIMIT_S, SHIFT, TAB, chromium
-from kvctl import kvctl
+from clusters.keys import list_keys
+from host.browser import DELETE, END, ENTER, ESCAPE, LIMIT_S, SHIFT, TAB
+from kvctl import create_token, kvctl
 from kvtest import soon, wait_until
-from ports import free_ports
 from features.quotas import set_quota
 from clusters.secured import SecuredCluster
 
@@ -30,13 +30,7 @@ class Files(SecuredCluster):
                 assert self.http("PUT", f"/kv/{key}", b"", conn=connection).status == 201
 
     def keys(self):
-        return [entry["key"] for entry in self.http("GET", "/kv").json()["keys"]]
-
-
-@pytest.fixture(scope="module")
-def browser():
-    with chromium(free_ports()) as started:
-        yield started
+        return list_keys(self)
 
 
 @pytest.fixture
@@ -70,7 +64,7 @@ def download(page, tmp_path_factory):
 
 def sign_in(page, cluster, *options, name="visitor"):
     page.expect("main h2", ["This cluster requires a token"])
-    page.paste(kvctl(cluster, "token", "create", name, *options).stdout.decode().strip())
+    page.paste(create_token(cluster, name, *options))
     page.press(ENTER)
     page.expect("#keys-title", ["Files"])
 

@@ -8,8 +8,8 @@ import subprocess
 
 import pytest
 
-from kvctl import KVCTL, kvctl
-from kvtest import KVFS, KVNODE, Gateway, connect, raw, read_all, request, soon, unavailable
+from kvctl import KVCTL, kvctl, run
+from kvtest import KVFS, KVNODE, connect, raw, read_all, request, soon, unavailable
 from clusters.named import NamedCluster
 from clusters.s3 import OpenS3, fails
 from clusters.tokens import TokenCluster, bearer
@@ -59,8 +59,7 @@ def cluster(make_cluster):
 @pytest.fixture
 def urls(cluster):
     """The port and the path of one file: over HTTP and S3, at a node and at a gateway."""
-    with Gateway(cluster.config_path, cluster.port(GATEWAY), cluster.dir / "gateway.log",
-                 ["--s3", f"localhost:{cluster.s3_port(GATEWAY)}"]) as gateway:
+    with cluster.gateway("--s3", f"localhost:{cluster.s3_port(GATEWAY)}") as gateway:
         gateway.wait_ready()
         soon(lambda: gateway.http("GET", "/ready").status, 200)
         yield [url for i in (1, GATEWAY)
@@ -85,7 +84,7 @@ def get_for_host(port, path, host):
 
 
 def refused_uids(cluster, node=1):
-    return cluster.http("GET", "/status", node=node).json()["refused_uids"]
+    return cluster.status(node)["refused_uids"]
 
 
 # --- users ---
@@ -178,35 +177,29 @@ def test_each_refused_user_is_logged_once(cluster):
     assert (refused_uids(cluster), refused_uids(cluster, 2)) == ([ALICE, BOB], [])
 
 
-def status(cluster, code):
-    return json.loads(kvctl(cluster, "--json", "status", code=code).stdout)
-
-
 @pytest.mark.root
 def test_a_user_whom_all_nodes_refuse_is_no_problem(cluster):
     for i in 1, 2:
         assert is_refused(send(ALICE, cluster.port(i), "GET", "/metrics"))
-    soon(lambda: status(cluster, 0)["may_stop_any"], True)
+    soon(lambda: run(cluster, "status")["may_stop_any"], True)
 
 
 @pytest.mark.root
 def test_a_refused_user_halts_a_rolling_restart(cluster):
-    cluster.stop(1)
-    cluster.start(1, extra=["--open"])
-    soon(lambda: status(cluster, 0)["may_stop_any"], True)
+    cluster.restart(1, extra=["--open"])
+    soon(lambda: run(cluster, "status")["may_stop_any"], True)
     for uid in ALICE, BOB:
         assert is_refused(send(uid, cluster.port(2), "GET", "/kv/box/key"))
-    halted = status(cluster, 5)
+    halted = run(cluster, "status", code=5)
     problem, = halted["problems"]
     assert (problem["kind"], problem["node"]) == ("refused_users", "node-2")
     assert f"uid {ALICE}, {BOB}" in problem["cause"] and names_remedies(problem["next_step"])
     assert not halted["may_stop_any"] and [node["may_stop"] for node in halted["nodes"]] == [False, True, False]
     assert b"Do not stop another node: node-2 refuses users" in kvctl(cluster, "status", code=5).stdout
 
-    cluster.stop(2)
-    cluster.start(2, extra=["--open"])
+    cluster.restart(2, extra=["--open"])
     assert send(ALICE, cluster.port(2), "GET", "/kv/box/key").body == b"secret"
-    soon(lambda: status(cluster, 0)["may_stop_any"], True)
+    soon(lambda: run(cluster, "status")["may_stop_any"], True)
 
 
 @pytest.mark.root

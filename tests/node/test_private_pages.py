@@ -1,11 +1,10 @@
 """test_private_pages.py - in the owner's own browser, another site gets nothing from a cluster without tokens."""
 import base64
-import http.server
-import threading
 
 import pytest
 
 from clusters.s3 import OpenS3
+from clusters.stand_ins import BlankPage, serving
 from host.browser import chromium
 
 PIXEL = base64.b64decode("R0lGODlhAQABAAAAACH5BAEKAAEALAAAAAABAAEAAAICTAEAOw==")
@@ -30,29 +29,14 @@ ATTEMPTS = """(async base => {
 })(arguments[0])"""
 
 
-class BlankPage(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        self.send_response(200)
-        self.send_header("Content-Type", "text/html")
-        self.end_headers()
-        self.wfile.write(b"<body>")
-
-
-@pytest.fixture
-def page_port():
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), BlankPage) as server:
-        threading.Thread(target=server.serve_forever).start()
-        yield server.server_port
-        server.shutdown()
-
-
 @pytest.mark.parametrize("is_open, ways", [(False, []), (True, ["script", "image"])])
-def test_what_another_site_gets(make_cluster, monkeypatch, page_port, is_open, ways):
+def test_what_another_site_gets(make_cluster, monkeypatch, is_open, ways):
     monkeypatch.setenv("KVNODE_OPEN", str(int(is_open)))
     cluster = make_cluster(OpenS3, n=1, rf=1, store="memory")
     for name, kind, value in ("a.js", "text/javascript", b"secret = 1"), ("a.gif", "image/gif", PIXEL):
         assert cluster.http("PUT", f"/kv/box/{name}", value, {"Content-Type": kind}).status == 201
-    with chromium(cluster.port(50)) as browser:
+    page_port = cluster.port(51)
+    with serving(page_port, BlankPage), chromium(cluster.port(50)) as browser:
         for site in "127.0.0.1", "localhost":
             browser.open(f"http://{site}:{page_port}/")
             for base in cluster.url(1, "/kv/box"), f"http://localhost:{cluster.s3_port(1)}/box":

@@ -4,37 +4,20 @@ import json
 import os
 import pathlib
 import re
-import subprocess
 
 import pytest
 
-from clusters.clocks import WallClocks
+from clusters.clocks import ClockedCluster
 from clusters.disks import SmallDiskCluster
 from clusters.secured import SecuredCluster
 from clusters.tokens import TokenCluster, bearer
 from features.backup_table import HOUR_S, job, store
 from features.quotas import set_quota
-from host.browser import ENTER, LIMIT_S, chromium
-from kvctl import KVCTL, kvctl
-from kvtest import Cluster, Gateway, connect, meanwhile, soon, together
-from ports import free_ports
+from host.browser import ENTER, LIMIT_S
+from kvctl import create_token, kvctl, run
+from kvtest import connect, meanwhile, soon, together
 
 MIB = 1 << 20
-
-
-class WrongClocks(Cluster):
-    def __init__(self):
-        super().__init__(fsync="never", start=False)
-        self.clocks = WallClocks(self.dir)
-
-    def command(self, i, extra=()):
-        return [*self.clocks.prefix(f"node-{i}"), *super().command(i, extra)]
-
-
-@pytest.fixture(scope="module")
-def browser():
-    with chromium(free_ports()) as started:
-        yield started
 
 
 @pytest.fixture
@@ -75,9 +58,9 @@ def kinds(report):
 
 def test_a_node_and_kvctl_agree_through_an_outage(cluster):
     def agreed():
-        done = subprocess.run([KVCTL, "--json", "--config", cluster.config_path, "status"], capture_output=True)
+        printed = run(cluster, "status", code=None)
         served = cluster.http("GET", "/problems").json()
-        return summary(served) == summary(json.loads(done.stdout)) and (kinds(served), served["stopping"])
+        return summary(served) == summary(printed) and (kinds(served), served["stopping"])
 
     soon(agreed, ([], ["Any one node may be stopped."]))
     cluster.kill9(2)
@@ -94,7 +77,7 @@ def test_writes_and_many_callers_raise_no_alarm(cluster):
 
     answers = []
     soon(lambda: [peer["copies"]["state"] for i in cluster.nodes() for peer in
-                  cluster.http("GET", "/status", node=i).json()["nodes"] if "copies" in peer], ["complete"] * 6)
+                  cluster.status(i)["nodes"] if "copies" in peer], ["complete"] * 6)
     with meanwhile(2, lambda *_: cluster.http("PUT", f"/kv/{os.urandom(8).hex()}", b"")):
         together(*[ask] * 20)
         soon(lambda: cluster.http("GET", "/problems").json()["may_stop_any"], True)
@@ -120,7 +103,7 @@ def test_a_token_learns_no_name_outside_its_directory(make_cluster):
     details = {"failure": b"secret-file", "repository": b"secret-place"}
     store(cluster, job(**details), job(b"secret-prefix/", **details))
 
-    with Gateway(cluster.config_path, cluster.port(9), cluster.dir / "gateway.log") as gateway:
+    with cluster.gateway() as gateway:
         for server in cluster, gateway.wait_ready():
             def text(token, server=server):
                 return server.http("GET", "/problems", headers=bearer(cluster.tokens[token])).body.decode()
@@ -137,7 +120,7 @@ def test_the_error_of_a_task_is_hidden_from_a_token_with_a_prefix(make_cluster):
         return [p["cause"] for p in cluster.http("GET", "/problems", token=token).json()["problems"]]
 
     cluster = make_cluster(SecuredCluster, n=1)
-    token = kvctl(cluster, "token", "create", "team", "--prefix", "team/").stdout.decode().strip()
+    token = create_token(cluster, "team", "--prefix", "team/")
     (cluster.dir / "node-1.key").unlink()
     soon(lambda: causes(token), ["its task 'credentials' keeps failing"], LIMIT_S)
     assert "node-1.key: No such file" in causes()[0]
@@ -154,7 +137,7 @@ def test_the_page_warns_of_a_full_disk(page, make_cluster):
 
 
 def test_the_page_warns_of_a_wrong_clock(page):
-    with WrongClocks() as cluster:
+    with ClockedCluster(fsync="never") as cluster:
         cluster.clocks.set("node-3", -2 * HOUR_S - 60)
         cluster.start()
         page.open(cluster.url(1))

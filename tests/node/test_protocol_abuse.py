@@ -169,7 +169,7 @@ def too_many_bodies(t, c):
             conn.putheader("Content-Length", str(64 << 20))
             conn.endheaders()
             conn.send(b"z" * 70000)
-        wait_until(lambda: c.metric(1, "kvfs_memory_waiters") == 1, 20, "one waits")
+        c.wait_metric(1, "kvfs_memory_waiters", 1, 20)
         eq(select.select([conn.sock for conn in senders], [], [], 0)[0], [])
         for path in ("/health", "/status", "/metrics"):
             eq(c.http("GET", path).status, 200, path)
@@ -180,7 +180,7 @@ def too_many_bodies(t, c):
         eq(c.http("POST", "/kv/log?append", b"x").status, 201)
     for conn in senders:
         conn.close()
-    wait_until(lambda: b"\nkvfs_memory_bytes 0\n" in c.http("GET", "/metrics").body, 20, "no memory is held")
+    c.wait_metric(1, "kvfs_memory_bytes", 0, 20)
 
 
 def refused_senders(t, c):
@@ -221,7 +221,7 @@ def out_of_descriptors(t, c):
         try:
             address = ("127.0.0.1", c.port(1))
             crowd = [socket.create_connection(address, timeout=30) for _ in range(limit)]
-            wait_until(lambda: "accept-failed" in c.log(1), 30, "the node logs it")
+            c.wait_logged(1, "accept-failed")
             eq(c.http("GET", "/health", conn=kept).status, 200)
             late = connect(c.port(1))  # waits in the kernel's queue
             for s in crowd:
@@ -244,12 +244,7 @@ def crowd(t, c):
         eq(request(c.port(2), "PUT", "/kv/crowd", b"y").status, 200)
         eq(c.http("PUT", "/kv/crowd", b"z", node=2).status, 200)
         eq(c.wait_same(["crowd"], 30, "all replicas have it")["crowd"][2], b"z")
-
-        def shrunk():
-            text = c.http("GET", "/metrics").body.decode()
-            return float(text.split("\nkvfs_http_connections ")[1].split("\n")[0]) <= 1540
-
-        wait_until(shrunk, 30, "no more than 1536 connections are kept")
+        wait_until(lambda: c.metric(1, "kvfs_http_connections") <= 1540, 30, "no more than 1536 connections are kept")
     for s in idle:
         s.close()
 

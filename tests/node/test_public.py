@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
-from kvctl import kvctl
-from kvtest import Gateway, soon, wait_until
+from kvctl import create_token, kvctl
+from kvtest import soon
 from features.quotas import set_quota
 from clusters.s3 import Client, SecuredS3, fails, texts
 
@@ -181,7 +181,7 @@ def test_snapshots_stay_private(cluster):
 
 
 def test_credentials_for_another_prefix_read_until_they_are_revoked(cluster):
-    token = kvctl(cluster, "token", "create", "http", "--prefix", "other/").stdout.decode().strip()
+    token = create_token(cluster, "http", "--prefix", "other/")
     s3 = cluster.s3(cluster.credentials("s3", "--prefix", "other/"))
     assert cluster.http("GET", "/kv/www/a", token=token).body == s3.get("www/a").body == b"public"
     for refused in s3.put("www/a"), s3.get("www/a", acl=""), s3.get("www"), s3.copy("www/a", "other/a"):
@@ -197,14 +197,13 @@ def test_credentials_for_another_prefix_read_until_they_are_revoked(cluster):
 def everywhere(cluster):
     """everywhere(target, ...) is the one result of anyone() at a node, and at a gateway."""
     gateway = 9
-    with Gateway(cluster.config_path, cluster.port(gateway), cluster.dir / "gateway.log",
-                 ["--s3", f"localhost:{cluster.s3_port(gateway)}", "--public", "www/", "--tls-cert",
-                  cluster.dir / "node-1.pem", "--tls-key", cluster.dir / "node-1.key"]):
+    with cluster.gateway("--s3", f"localhost:{cluster.s3_port(gateway)}", "--public", "www/",
+                         "--tls-cert", cluster.dir / "node-1.pem", "--tls-key", cluster.dir / "node-1.key") as started:
         def ask(*request, **options):
             result, = {*cluster.anyone(*request, **options), *cluster.anyone(*request, node=gateway, **options)}
             return result
 
-        wait_until(lambda: " listening " in (cluster.dir / "gateway.log").read_text(), 60, "the gateway listens")
+        started.wait_logged(" listening ")
         soon(lambda: cluster.anyone("www/a", node=gateway), [b"public"] * 2)
         yield ask
 
@@ -275,7 +274,7 @@ def test_only_a_regular_file_is_served(cluster, mount, everywhere):
 def test_credentials_count_as_other_beyond_their_prefix(cluster, mount):
     def reader(prefix):
         name = prefix.replace("/", "-")
-        token = kvctl(cluster, "token", "create", name, "--prefix", prefix).stdout.decode().strip()
+        token = create_token(cluster, name, "--prefix", prefix)
         s3 = cluster.s3(cluster.credentials(f"{name}s3", "--prefix", prefix))
         return lambda key: [cluster.http("GET", f"/kv/{key}", token=token).status, s3.get(key).status]
 
@@ -311,7 +310,7 @@ def test_links(cluster, mount):
     cluster.put("box/gift", b"gift")
     os.link(mount.path / "box/gift", public / "gift")  # a link into a subdirectory hands the file over
     assert cluster.anyone("box/pub/gift") == [b"gift"] * 2
-    token = kvctl(cluster, "token", "create", "same", "--prefix", "box/pub/").stdout.decode().strip()
+    token = create_token(cluster, "same", "--prefix", "box/pub/")
     assert [cluster.http("GET", f"/kv/box/pub/{name}?read=quorum", token=token).status  # not a public request
             for name in ("hard", "gift")] == [403, 200]
 

@@ -10,9 +10,8 @@ import zipfile
 
 import pytest
 
-from host.browser import ENTER, LIMIT_S, chromium
+from host.browser import ENTER, LIMIT_S
 from kvtest import soon, unavailable
-from ports import free_ports
 from clusters.s3 import SecuredS3
 
 SITE = {
@@ -46,12 +45,6 @@ def www(mount):
     return mount.path / "www"
 
 
-@pytest.fixture(scope="module")
-def page():
-    with chromium(free_ports()) as started:
-        yield started
-
-
 def write(folder, files):
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
@@ -66,46 +59,46 @@ def run(home, program, *arguments, **env):
                    stdin=subprocess.DEVNULL, timeout=2 * LIMIT_S, check=True)
 
 
-def test_a_site(page, www, url, tmp_path):
+def test_a_site(browser, www, url, tmp_path):
     write(www, SITE)
     shutil.copyfile(min(pathlib.Path("/usr/share/fonts").rglob("*.[ot]tf")), www / "font.ttf")
     with wave.open(str(www / "sound.wav"), "wb") as sound:
         sound.setparams((1, 2, 8000, 0, "NONE", ""))
         sound.writeframes(bytes(2 * 8000 * 600))
 
-    page.open(f"{url}/?from=mail")
-    page.expect("p", ["é", "imported"])
-    assert page.colour("p") == [1, 2, 3]
-    assert page.eval("document.images[0].naturalWidth") == 7
-    assert page.eval("document.fonts.load('1em own').then(fonts => fonts.map(font => font.status))") == ["loaded"]
-    page.devtools("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
-    page.click("Archive")
+    browser.open(f"{url}/?from=mail")
+    browser.expect("p", ["é", "imported"])
+    assert browser.colour("p") == [1, 2, 3]
+    assert browser.eval("document.images[0].naturalWidth") == 7
+    assert browser.eval("document.fonts.load('1em own').then(fonts => fonts.map(font => font.status))") == ["loaded"]
+    browser.devtools("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
+    browser.click("Archive")
     soon(lambda: os.listdir(tmp_path), ["a.tar.gz"], LIMIT_S)
-    page.click("Next")
-    page.expect("p", ["next"])
-    assert page.eval("location.href") == f"{url}/next/"
+    browser.click("Next")
+    browser.expect("p", ["next"])
+    assert browser.eval("location.href") == f"{url}/next/"
 
     player = "document.querySelector('audio, video')"
     for path in "", "sound.wav":
-        page.open(f"{url}/{path}")
-        soon(lambda: page.eval(f"{player}.duration"), 600, LIMIT_S)
-        page.eval(f"{player}.currentTime = 590")  # no event handler runs in the browser's own player
-        soon(lambda: page.eval(f"(p => [p.seeking, p.currentTime >= 590, p.error])({player})"),
+        browser.open(f"{url}/{path}")
+        soon(lambda: browser.eval(f"{player}.duration"), 600, LIMIT_S)
+        browser.eval(f"{player}.currentTime = 590")  # no event handler runs in the browser's own player
+        soon(lambda: browser.eval(f"(p => [p.seeking, p.currentTime >= 590, p.error])({player})"),
              [False, True, None], LIMIT_S)
 
 
-def test_a_page_fetches_data_only_under_a_cors_rule(page, cluster, www):
+def test_a_page_fetches_data_only_under_a_cors_rule(browser, cluster, www):
     write(www, {"index.html": "<p>", "a.json": "7", "b.json": "7"})
     fetch = "fetch('%s').then(response => response.json(), error => error.name)"
-    page.open(f"https://localhost:{cluster.s3_port(1)}/www/")
-    assert page.eval(fetch % "a.json") == "TypeError"
+    browser.open(f"https://localhost:{cluster.s3_port(1)}/www/")
+    assert browser.eval(fetch % "a.json") == "TypeError"
     rule = (b"<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin>"
             b"<AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>")
     assert cluster.s3(cluster.credentials("owner")).put("www", rule, cors="").status == 200
-    assert page.eval(fetch % "b.json") == 7
+    assert browser.eval(fetch % "b.json") == 7
 
 
-def test_a_page_reaches_neither_the_token_nor_private_data(page, cluster):
+def test_a_page_reaches_neither_the_token_nor_private_data(browser, cluster):
     attempts = """<body><script type=module>
         const status = (...request) => fetch(...request).then(response => response.status);
         const framed = url => new Promise(done => document.body.append(Object.assign(
@@ -125,27 +118,27 @@ def test_a_page_reaches_neither_the_token_nor_private_data(page, cluster):
         </script>"""
     for key in "www/index.html", "www/a.js", "secret.js":
         assert cluster.http("PUT", f"/kv/{key}", attempts.encode()).status == 201
-    page.open(cluster.url(1))
-    page.expect("main h2", ["This cluster requires a token"])
-    page.paste(cluster.admin_token)
-    page.press(ENTER)
-    page.expect("#sign-out", ["Sign out"])
+    browser.open(cluster.url(1))
+    browser.expect("main h2", ["This cluster requires a token"])
+    browser.paste(cluster.admin_token)
+    browser.press(ENTER)
+    browser.expect("#sign-out", ["Sign out"])
 
-    page.open(cluster.url(1, "/kv/www/"))
-    soon(lambda: page.eval("window.results"), {
+    browser.open(cluster.url(1, "/kv/www/"))
+    soon(lambda: browser.eval("window.results"), {
         "public": 200, **dict.fromkeys(["token", "frame", "popup", "worker"], "SecurityError"),
         **dict.fromkeys(["private", "listing", "write"], "TypeError")}, LIMIT_S)
     assert cluster.http("GET", "/kv/www/index.html").body == attempts.encode()
-    page.open(cluster.url(1))
-    assert page.eval("sessionStorage.getItem('kvfs-token')") == cluster.admin_token
+    browser.open(cluster.url(1))
+    assert browser.eval("sessionStorage.getItem('kvfs-token')") == cluster.admin_token
 
 
-def test_a_page_with_the_name_of_a_video_does_not_get_the_origin(page, cluster):
+def test_a_page_with_the_name_of_a_video_does_not_get_the_origin(browser, cluster):
     body = b"<p>inert</p><script>document.querySelector('p').textContent = origin</script>"
     for name in "a.html", "a.mp4":
         assert cluster.http("PUT", f"/kv/www/{name}", body, headers={"Content-Type": "text/html"}).status == 201
-        page.open(cluster.url(1, f"/kv/www/{name}"))
-        page.expect("p", ["null"])
+        browser.open(cluster.url(1, f"/kv/www/{name}"))
+        browser.expect("p", ["null"])
 
 
 def test_apt(cluster, www, url, tmp_path):

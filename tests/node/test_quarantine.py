@@ -1,4 +1,6 @@
-"""test_quarantine.py - kvnode --salvage exports what is readable of quarantined stores."""
+"""test_quarantine.py - kvnode --salvage exports what is readable of quarantined stores.
+
+A restart moves the writes in a node's log to tables."""
 import os
 import random
 import re
@@ -8,24 +10,16 @@ import tarfile
 
 import pytest
 
+from clusters.keys import put_all
 from failures.doubtful_logs import KEYS, damage_last_write, fill
-from clusters.elastic import run
-from kvctl import kvctl
-from kvtest import wait_until
+from kvctl import kvctl, run
+from kvtest import flip_bit, wait_until
 
 LARGE = random.Random(1).randbytes(3 << 20)
 
 
-def put(cluster, values):
-    for key, value in values.items():
-        assert cluster.http("PUT", f"/kv/{key}", value).status in (200, 201)
-    return values
-
-
 def flip(path, part):
-    data = bytearray(path.read_bytes())
-    data[int(len(data) * part)] ^= 1
-    path.write_bytes(data)
+    flip_bit(path, int(path.stat().st_size * part))
 
 
 def contents(dirs):
@@ -51,10 +45,9 @@ def export(make_cluster):
 def stopped(make_cluster):
     """The directory of a node with keys in tables and in its log, and those keys."""
     cluster = make_cluster(n=1, rf=1)
-    values = put(cluster, {f"key-{i:04}": b"%d" % i for i in range(400)} | {"large": LARGE})
-    cluster.stop()
-    cluster.start()
-    values |= put(cluster, {"recent": b"in the log"})
+    values = put_all(cluster, {f"key-{i:04}": b"%d" % i for i in range(400)} | {"large": LARGE})
+    cluster.restart()
+    values |= put_all(cluster, {"recent": b"in the log"})
     cluster.stop()
     return cluster.data_dir(1), values
 
@@ -62,14 +55,14 @@ def stopped(make_cluster):
 def test_the_stores_of_a_quarantined_cluster_complete_each_other(make_cluster, export):
     cluster = make_cluster(n=3)
     run(cluster, "ring", "set", "copy_rate=1G")
-    values = put(cluster, {"changed": b"old", "deleted": b"x", "large": LARGE, "file": b"linked"})
+    values = put_all(cluster, {"changed": b"old", "deleted": b"x", "large": LARGE, "file": b"linked"})
     cluster.wait_same(values, 30, "all nodes have the keys")
     mount = cluster.mount()
     os.link(mount.path / "file", mount.path / "link")
     mount.stop()
     kvctl(cluster, "snapshot", "create", "before")
     cluster.stop(3)
-    values |= put(cluster, {"changed": b"new"}) | {"link": b"linked"}
+    values |= put_all(cluster, {"changed": b"new"}) | {"link": b"linked"}
     assert cluster.http("DELETE", "/kv/deleted").status == 204
     del values["deleted"]
     cluster.stop()
@@ -85,8 +78,7 @@ def test_the_stores_of_a_quarantined_cluster_complete_each_other(make_cluster, e
 
     cluster.stop()
     (dirs[1] / "node-id").write_text("node-1\n")
-    refused = subprocess.run(cluster.command(1, ["--data", dirs[1]]), capture_output=True, timeout=30)
-    assert refused.returncode == 1 and b"must not serve again" in refused.stderr
+    assert "must not serve again" in cluster.refused_start(1, "--data", dirs[1])
 
 
 def tables(top, family):
@@ -96,12 +88,6 @@ def tables(top, family):
 def family_of(table):
     """Reads the property column.family.name, whose key shares all but `name` with the one before it."""
     return re.search(rb"name(default|meta|data)", table.read_bytes())[1].decode()
-
-
-def restart(cluster):
-    """Moves the log's writes to tables."""
-    cluster.stop()
-    cluster.start()
 
 
 def cut(path):
@@ -123,11 +109,11 @@ def reports_gap(log):
 def test_each_damaged_file_costs_only_its_own_keys_and_is_reported(make_cluster, export, damage, scope):
     cluster = make_cluster(n=1, rf=1)
     top = cluster.data_dir(1)
-    old = put(cluster, {f"key-{i:02}": b"old %d" % i for i in range(20)} | {"large": LARGE[:300000]})
-    restart(cluster)
-    new = put(cluster, {"a": b"first", "key-07": b"changed", "z": b"last"})
-    restart(cluster)
-    recent = put(cluster, {"key-08": b"changed", "recent": b"in the log"})
+    old = put_all(cluster, {f"key-{i:02}": b"old %d" % i for i in range(20)} | {"large": LARGE[:300000]})
+    cluster.restart()
+    new = put_all(cluster, {"a": b"first", "key-07": b"changed", "z": b"last"})
+    cluster.restart()
+    recent = put_all(cluster, {"key-08": b"changed", "recent": b"in the log"})
     cluster.stop()
     values = old | new | recent
     owned = {max(top.glob("db/*.log")): recent, tables(top, "default")[0]: ["large"]}
@@ -182,13 +168,13 @@ def test_a_table_that_the_manifest_omits_is_exported(make_cluster, export):
     """An outdated MANIFEST reads the newer keys as absent, which must not count as their deletion."""
     cluster = make_cluster(n=1, rf=1)
     top = cluster.data_dir(1)
-    values = put(cluster, {"first": b"1"})
-    restart(cluster)
+    values = put_all(cluster, {"first": b"1"})
+    cluster.restart()
     cluster.stop()
     outdated = next(top.glob("db/MANIFEST-*")).read_bytes()
     cluster.start()
-    values |= put(cluster, {"second": b"2"})
-    restart(cluster)
+    values |= put_all(cluster, {"second": b"2"})
+    cluster.restart()
     cluster.stop()
     next(top.glob("db/MANIFEST-*")).write_bytes(outdated)
     assert export(top)[0] == values
@@ -224,8 +210,8 @@ def test_tables_with_interleaved_sequence_numbers_are_read(stopped, export):
 def test_a_rebuilt_manifest_may_span_blocks(make_cluster, export):
     cluster = make_cluster(n=1, rf=1)
     top = cluster.data_dir(1)
-    values = put(cluster, {"/".join([letter * 200] * 15): b"long" for letter in "az"})
-    restart(cluster)
+    values = put_all(cluster, {"/".join([letter * 200] * 15): b"long" for letter in "az"})
+    cluster.restart()
     cluster.stop()
     table, = tables(top, "meta")
     for number in range(100, 112):  # each takes 6 KB to describe
@@ -238,12 +224,12 @@ def test_an_outdated_row_does_not_hide_the_newest(make_cluster, export):
     """Without a MANIFEST, an obsolete log is replayed, and a lookup meets its rows first."""
     cluster = make_cluster(n=1, rf=1)
     top = cluster.data_dir(1)
-    put(cluster, {"key": b"old"})
+    put_all(cluster, {"key": b"old"})
     log = max(top.glob("db/*.log"))
     obsolete = log.read_bytes()
-    restart(cluster)
-    values = put(cluster, {"key": b"new"})
-    restart(cluster)
+    cluster.restart()
+    values = put_all(cluster, {"key": b"new"})
+    cluster.restart()
     cluster.stop()
     log.write_bytes(obsolete)
     next(top.glob("db/MANIFEST-*")).unlink()
@@ -260,12 +246,12 @@ def test_the_keys_behind_a_corrupt_part_of_a_table_are_found(stopped, export):
 
 def test_a_deletion_in_the_readable_part_of_a_corrupt_table_holds(make_cluster, export):
     cluster = make_cluster(n=1, rf=1, args=["--tombstone-age", "1"])
-    put(cluster, {"removed": b""})  # only a record, so no deletion in another table hides it
-    restart(cluster)
+    put_all(cluster, {"removed": b""})  # only a record, so no deletion in another table hides it
+    cluster.restart()
     assert cluster.http("DELETE", "/kv/removed").status == 204
-    put(cluster, {f"key-{i:04}": b"%d" % i for i in range(400)})
-    wait_until(lambda: b"\nkvfs_tombstones 0\n" in cluster.http("GET", "/metrics").body, 60, "the tombstone is dropped")
-    restart(cluster)
+    put_all(cluster, {f"key-{i:04}": b"%d" % i for i in range(400)})
+    cluster.wait_metric(1, "kvfs_tombstones", 0)
+    cluster.restart()
     cluster.stop()
     flip(tables(cluster.data_dir(1), "meta")[-1], 0.3)
     files, log = export(cluster.data_dir(1))

@@ -7,6 +7,7 @@ import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from clusters.keys import list_keys
 from kvtest import Claims, Cluster, Threads, connect, eq, request, wait_until  # noqa: E402
 
 
@@ -16,7 +17,7 @@ def works(c, node, tag):
     eq(c.http("GET", f"/kv/{tag}", node=node).body, tag.encode())
     eq(c.http("POST", f"/kv/{tag}?append", b"+", node=node).status, 200)
     eq(c.http("PUT", f"/kv/{tag}", b"x", {"If-None-Match": "*"}, node=node).status, 412)
-    assert tag in [k["key"] for k in c.http("GET", f"/kv?prefix={tag}", node=node).json()["keys"]]
+    assert tag in list_keys(c, f"prefix={tag}", node=node)
     eq(c.http("DELETE", f"/kv/{tag}", node=node).status, 204)
     eq(c.http("GET", f"/kv/{tag}", node=node).status, 404)
 
@@ -65,9 +66,9 @@ def one_missing(t, c):
 
     with t.claim("/status of another node shows when a node is down, and when it is back"):
         c.kill9(3)
-        wait_until(lambda: not c.http("GET", "/status").json()["nodes"][2]["alive"], 30, "node-3 is reported as down")
+        wait_until(lambda: not c.status()["nodes"][2]["alive"], 30, "node-3 is reported as down")
         c.start(3)
-        wait_until(lambda: c.http("GET", "/status").json()["nodes"][2]["alive"], 30, "node-3 is reported as alive")
+        wait_until(lambda: c.status()["nodes"][2]["alive"], 30, "node-3 is reported as alive")
 
 
 def two_missing(t, c):
@@ -109,7 +110,7 @@ def returning(t, c):
         eq(c.http("GET", "/kv/r1", node=2).body, b"new")
         eq(c.http("GET", "/kv/r2", node=2).status, 404)
         eq(c.http("GET", "/kv/r3", node=2).body, b"old")
-        eq([k["key"] for k in c.http("GET", "/kv?prefix=r", node=2).json()["keys"]], ["r1", "r3", "r4"])
+        eq(list_keys(c, "prefix=r", node=2), ["r1", "r3", "r4"])
     with t.claim("if another node is killed then, the remaining two still return the newest state"):
         c.kill9(1)
         eq(c.http("GET", "/kv/r1", node=2).body, b"new")
@@ -122,10 +123,10 @@ def failing_disk(t, c):
     with t.claim("/health of a node that cannot write to its disk becomes 503, and the others still work"):
         eq(c.http("GET", "/health", node=2).status, 200)
         resource.prlimit(c.pid(2), resource.RLIMIT_FSIZE, (0, resource.RLIM_INFINITY))
-        wait_until(lambda: c.http("GET", "/health", node=2).status == 503, 30, "/health of node-2 is 503")
+        c.wait_health(2, 503)
         problem = c.http("GET", "/health", node=2)
         eq(problem.headers["Content-Type"], "application/problem+json")
-        eq(c.http("GET", "/status", node=2).json()["nodes"][1]["alive"], False)
+        eq(c.status(2)["nodes"][1]["alive"], False)
         for node in (1, 3):
             works(c, node, f"disk-{node}")
     with t.claim("the node works again after a restart with a working disk"):

@@ -8,42 +8,20 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from clusters.elastic import run  # noqa: E402
-from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, request, wait_until  # noqa: E402
+from clusters.elastic import numbers, owners
+from clusters.keys import put
+from kvctl import run
+from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, wait_until  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
 LARGE = os.urandom(2 << 20)
 
 
-def put(c, key, value, node=1):
-    a = c.http("PUT", f"/kv/{key}", value, node=node)
-    assert a.status in (200, 201), a
-
-
-def health(c, i):
-    """Returns the status and the text of /health, or (0, "") if nobody answers."""
-    with contextlib.suppress(OSError, http.client.HTTPException):
-        a = request(c.port(i), "GET", "/health", timeout=2)
-        return a.status, a.body.decode()
-    return 0, ""
-
-
-def waits(c, i, *words):
-    """Waits until /health of node i says that it is recovering, and contains these words."""
-
-    def said():
-        status, text = health(c, i)
-        return status == 503 and "recovering" in text and all(w in text for w in words)
-
-    wait_until(said, 20, f"/health of node-{i} contains {words}; before the wait it was {health(c, i)}")
-
-
 def write_all(c, name, n, node):
     conn = connect(c.port(node))
     for i in range(n):
-        a = c.http("PUT", f"/kv/{name}/{i}", b"%d" % i * 500, node=node, conn=conn)
-        assert a.status in (200, 201), a
+        put(c, f"{name}/{i}", b"%d" % i * 500, conn=conn)
     conn.close()
     return [f"{name}/{i}" for i in range(n)]
 
@@ -61,11 +39,11 @@ def holds_all(c, i, keys):
     conns = {k: connect(c.port(k)) for k in c.nodes()}
     n = 0
     for key in keys:
-        owners = [int(r["id"][5:]) for r in c.http("GET", f"/replicas/{key}", conn=conns[i]).json()["replicas"]]
-        if i not in owners:
+        replicas = numbers(c.http("GET", f"/replicas/{key}", conn=conns[i]).json()["replicas"])
+        if i not in replicas:
             continue
         n += 1
-        copies = {k: c.http("GET", f"/replica/{key}", node=k, conn=conns[k]) for k in owners}
+        copies = {k: c.http("GET", f"/replica/{key}", node=k, conn=conns[k]) for k in replicas}
         copies = {k: (a.headers["ETag"] or "", a.body if a.status == 200 else b"") for k, a in copies.items()}
         own = copies.pop(i)
         # A write that a replica missed may still be on its way to it, but what all others have must be here.
@@ -79,7 +57,7 @@ def fresh(t):
     with Cluster(3, BASE, start=False) as c:
         c.start(1, 2, wait=False)
         with t.claim("a node of a new cluster is unhealthy while others are missing, and says which ones it waits for"):
-            waits(c, 1, "node-3", "node-2: recovering too")
+            c.wait_health(1, 503, "recovering", "node-3", "node-2: recovering too")
             eq(c.http("PUT", "/kv/a", b"x", timeout=15).status, 503)
             eq(c.repair(1)["recovering"], True)
         c.start(3, wait=False)
@@ -91,11 +69,10 @@ def fresh(t):
         with t.claim("a cluster that was complete once also starts with two of its three nodes"):
             c.start(2, 3)
             put(c, "a", b"2", node=2)
-        c.close()
 
 
 def incarnation(c, i, of):
-    nodes = c.http("GET", "/status", node=i).json()["nodes"]
+    nodes = c.status(i)["nodes"]
     return next(n.get("incarnation") for n in nodes if n["id"] == f"node-{of}")
 
 
@@ -116,8 +93,7 @@ def wiped(t, c, keys):
 
     def write(_, k):
         key = f"load/{k % 100}"
-        a = c.http("PUT", f"/kv/{key}", b"%d" % k, conn=conn)
-        assert a.status in (200, 201), a
+        put(c, key, b"%d" % k, conn=conn)
         acked[key] = k
 
     run(c, "ring", "set", "copy_rate=1")  # a recovery stops after its first key
@@ -140,14 +116,14 @@ def wiped(t, c, keys):
     conn.close()
     c.kill9(2)
     with t.claim("if a node that it recovers from dies, a recovering node waits, and says for which one"):
-        waits(c, 3, "node-2")
-        wait_until(lambda: "recovery-waits" in c.log(3).rsplit("--- start", 1)[-1], 30, "it is logged")
+        c.wait_health(3, 503, "recovering", "node-2")
+        c.wait_logged(3, "recovery-waits")
     with t.claim("a recovering node does not count for a quorum: writes store nothing, reads and listings fail"):
         requests = (("PUT", "/kv/k0/2", b"too early"), ("GET", "/kv/k0/3"), ("GET", "/kv?prefix=k"))
         a, get, listing = Threads(3, lambda i: c.http(*requests[i])).join()
         eq((a.status, get.status, listing.status), (503, 503, 503))
         assert b"nothing was stored" in a.body, a
-        reasons = re.findall("recovery-waits (.*)", c.log(3).rsplit("--- start", 1)[-1])
+        reasons = re.findall("recovery-waits (.*)", c.last_log(3))
         assert reasons and all(a != b for a, b in zip(reasons, reasons[1:])), reasons  # once per change
     c.start(2, wait=False)
     c.wait("started", nodes=[2])
@@ -178,8 +154,8 @@ def loss(t, c):
     c.wipe(3)
     c.start(2, 3, wait=False)
     with t.claim("if two of three nodes lost their data, they wait for each other"):
-        waits(c, 2, "node-3: recovering too")
-        waits(c, 3, "node-2: recovering too")
+        c.wait_health(2, 503, "recovering", "node-3: recovering too")
+        c.wait_health(3, 503, "recovering", "node-2: recovering too")
     with t.claim("a recovering node exits with 0 on SIGTERM"):
         eq(c.stop(2), [0])
     c.start(2, wait=False, extra=["--accept-data-loss"])
@@ -212,10 +188,6 @@ def single(t):
             put(c, "a", b"1")
 
 
-def owners(c, key):
-    return {r["id"] for r in c.http("GET", f"/replicas/{key}").json()["replicas"]}
-
-
 def larger(t):
     """With more nodes than replicas, a node recovers only its own keys, from the nodes that store them, too."""
     with Cluster(5, BASE + 30, rf=3) as c:
@@ -230,9 +202,9 @@ def larger(t):
         c.wipe(4)
         c.start(4, wait=False)
         with t.claim("the report of a write says of a recovering node that this is why it did not store it"):
-            waits(c, 4, "node-5")
-            wait_until(lambda: c.http("GET", "/status").json()["nodes"][3]["recovering"], 30, "node-1 has heard of it")
-            key = next(k for k in keys if owners(c, k) & {"node-4", "node-5"} == {"node-4"})
+            c.wait_health(4, 503, "recovering", "node-5")
+            wait_until(lambda: c.status()["nodes"][3]["recovering"], 30, "node-1 has heard of it")
+            key = next(k for k in keys if owners(c, k) & {4, 5} == {4})
             rows = c.http("PUT", f"/kv/{key}", b"new").json()["replications"]
             eq([r["error"] for r in rows if r["node"] == "node-4"], ["it is recovering"])
 
@@ -252,8 +224,7 @@ def outdated(t):
         aside.rename(c.data_dir(1))
         c.start(1, wait=False)
         with t.claim("a node that is started on an outdated directory does not vote, and says that a newer one exists"):
-            wait_until(lambda: "superseded: a newer store of this node is known to node-2" in health(c, 1)[1], 20, "503")
-            eq(health(c, 1)[0], 503)
+            c.wait_health(1, 503, "superseded: a newer store of this node is known to node-2")
             assert "newer" in c.repair(1)["waits_for"], c.repair(1)
             eq(c.http("GET", "/replica/k", node=1).status, 503)
             eq(c.http("GET", "/kv/k", node=1).status, 503)

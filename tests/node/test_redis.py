@@ -22,14 +22,6 @@ def value_of(i, size=300):
     return (b"%d;" % i * size)[:size]
 
 
-def health(c, node):
-    """Returns the status and the text of /health, or (0, "") if nobody answers."""
-    with contextlib.suppress(OSError, http.client.HTTPException):
-        a = c.http("GET", "/health", node=node, timeout=5)
-        return a.status, a.body.decode()
-    return 0, ""
-
-
 class Load:
     """Clients that write and read through the given nodes until they are told to stop."""
 
@@ -102,7 +94,7 @@ def everything(t, c):
         wait_until(lambda: c.redis[1].ask("EXISTS", "kvfs:r:a/small") == 1, 30, "node-1 has it")
         eq(c.redis[1].ask("HGET", "kvfs:owner", "node"), b"node-1")
         assert b"a/big" in c.redis[1].ask("ZRANGE", "kvfs:keys", 0, -1)
-        me = next(n for n in c.http("GET", "/status").json()["nodes"] if n.get("self"))
+        me = next(n for n in c.status()["nodes"] if n.get("self"))
         eq(me["keys"], c.redis[1].ask("ZCARD", "kvfs:keys"))
         assert 0 < me["disk_free"] <= me["disk_total"]
 
@@ -114,10 +106,9 @@ def one_redis_dies(t, c):
             c.redis[2].kill9()
             load.goes_on(30)
         with t.claim("the node of a Redis that is down keeps running, and its /health is 503 with the reason"):
-            status, text = wait_until(lambda: "refused" in (h := health(c, 2))[1] and h, 20, "node-2 says why")
-            assert status == 503 and f"127.0.0.1:{c.redis[2].port}" in text, (status, text)
+            c.wait_health(2, 503, "refused", f"127.0.0.1:{c.redis[2].port}")
             eq(c.procs[2].poll(), None)
-            eq(health(c, 1)[0], 200)
+            eq(c.health(1).status, 200)
         with t.claim("when the Redis is back, its node becomes healthy by itself"):
             load.goes_on()
             c.redis[2].start()
@@ -133,7 +124,7 @@ def one_redis_dies(t, c):
         with Load(c, [1, 3]) as load:
             c.redis[2].sigstop()
             load.goes_on(20)
-            wait_until(lambda: health(c, 2)[0] == 503, 30, "node-2 says 503")
+            c.wait_health(2, 503)
             # If /status asked Redis, 100 timeouts would outlast the join.
             asker = Threads(1, lambda _: {c.http("GET", "/status", node=2).status for _ in range(100)})
             eq(asker.join(), [{200}])
@@ -154,7 +145,7 @@ def all_die(t, c):
                 c.redis[i].kill9()
                 c.redis[i].start()
         for i in c.nodes():
-            wait_until(lambda i=i: health(c, i)[0] == 200, 30, f"node-{i} says 200")
+            c.wait_health(i, 200)
         for key, value in load.acked.items():
             a = wait_until(lambda key=key: (a := c.http("GET", f"/kv/{key}")).status != 503 and a, 30, key)
             eq(a.status, 200, key)
@@ -165,24 +156,24 @@ def all_die(t, c):
         c.start()
         a = c.http("GET", "/kv/a/small", node=2)
         eq(a.body, b"two+")
-        assert "recovering" not in c.log(1).rsplit("--- start", 1)[-1]
+        assert "recovering" not in c.last_log(1)
     with t.claim("nodes killed with -9 can use their Redis again without waiting"):
         c.kill9()
         c.start()
         eq(c.http("GET", "/kv/a/small", node=3).body, b"two+")
-        assert "redis-waits" not in c.log(1).rsplit("--- start", 1)[-1]
+        assert "redis-waits" not in c.last_log(1)
 
 
 def lost_data(t, c):
     with t.claim("a node whose Redis was emptied gets a new incarnation and recovers from the others"):
-        pid, was = c.pid(3), c.http("GET", "/status", node=3).json()
+        pid, was = c.pid(3), c.status(3)
         before = next(n for n in was["nodes"] if n.get("self"))["incarnation"]
         c.redis[3].ask("FLUSHALL")
 
         def whole():
             with contextlib.suppress(OSError, http.client.HTTPException, StopIteration):
-                me = next(n for n in c.http("GET", "/status", node=3).json()["nodes"] if n.get("self"))
-                return me["incarnation"] != before and health(c, 3)[0] == 200
+                me = next(n for n in c.status(3)["nodes"] if n.get("self"))
+                return me["incarnation"] != before and c.health(3).status == 200
             return False
 
         wait_until(whole, 60, "node-3 is whole again, in a new incarnation")
@@ -193,12 +184,8 @@ def lost_data(t, c):
         eq((status, body), (200, b"two+"))
 
 
-def refused(c, i, *extra, env=None, limit_s=30):
-    """Starts node i, which must refuse to start. Returns the last line that it prints."""
-    p = subprocess.run([*c.command(i), *extra], capture_output=True, timeout=limit_s, cwd=c.dir, check=False,
-                       env={**os.environ, **(env or {})})
-    assert p.returncode in (1, 2), p.returncode
-    return p.stderr.decode().splitlines()[-1]
+def last_words(c, *options, **how):
+    return c.refused_start(1, *options, **how).splitlines()[-1]
 
 
 def what_is_refused(t, c):
@@ -207,11 +194,11 @@ def what_is_refused(t, c):
     with t.claim("with a wrong password or none, a node exits with the error of Redis; the right one may come from a file or a variable"):
         c.redis[1].ask("CONFIG", "SET", "requirepass", "s3cret")
         try:
-            text = refused(c, 1)
+            text = last_words(c)
             assert url in text and "NOAUTH" in text, text
-            text = refused(c, 1, env={"KVFS_REDIS_PASSWORD": "guess"})
+            text = last_words(c, env=os.environ | {"KVFS_REDIS_PASSWORD": "guess"})
             assert url in text and "WRONGPASS" in text, text
-            text = refused(c, 1, "--redis-password-file", "/nowhere/password")
+            text = last_words(c, "--redis-password-file", "/nowhere/password")
             assert "/nowhere/password" in text, text
             password = c.dir / "password"
             password.write_text("s3cret\n")
@@ -228,14 +215,11 @@ def what_is_refused(t, c):
             eq(c.stop(1), [0])
         finally:
             c.redis[1].ask("CONFIG", "SET", "requirepass", "", password="s3cret")
-        words = c.command(1)
-        words[words.index("--store") + 1] = f"redis://:s3cret@{url}/0"
-        p = subprocess.run(words, capture_output=True, timeout=30, check=False)
-        eq(p.returncode, 2)
-        assert b"--redis-password-file" in p.stderr and b"s3cret" not in p.stderr, p.stderr
+        text = c.refused_start(1, "--store", f"redis://:s3cret@{url}/0", code=2)
+        assert "--redis-password-file" in text and "s3cret" not in text, text
     with t.claim("a node refuses a Redis that does not sync each write, and says what to set; --fsync everysec accepts it"):
         c.redis[1].ask("CONFIG", "SET", "appendfsync", "everysec")
-        text = refused(c, 1)
+        text = last_words(c)
         assert url in text and "appendfsync always" in text, text
         c.start(1, extra=["--fsync", "everysec"])
         eq(c.http("PUT", "/kv/everysec", b"1", node=1).status, 201)
@@ -246,14 +230,12 @@ def what_is_refused(t, c):
         c.start(1, extra=["--store", f"redis://kv%40fs%2F1@{url}/0", "--redis-password-file", str(c.dir / "password")])
         eq(c.http("PUT", "/kv/acl", b"1", node=1).status, 201)
         eq(c.http("GET", "/kv/a/small", node=1).body, b"two+")
-        assert "INFO and CONFIG GET are refused" in c.log(1).rsplit("--- start", 1)[-1]
+        assert "INFO and CONFIG GET are refused" in c.last_log(1)
         assert c.redis[1].ask("CLIENT", "LIST").count(b"user=kv@fs/1") > 0
         eq(c.stop(1), [0])
         c.redis[1].ask("ACL", "DELUSER", "kv@fs/1")
     with t.claim("a node that waits for its Redis exits with 0 on SIGTERM, without waiting any longer"):
-        words = c.command(1)
-        words[words.index("--data") + 1] = str(c.dir / "elsewhere-3")
-        with subprocess.Popen(words, stderr=subprocess.PIPE, cwd=c.dir) as p:
+        with subprocess.Popen(c.command(1, ["--data", c.dir / "elsewhere-3"]), stderr=subprocess.PIPE, cwd=c.dir) as p:
             try:
                 seen = b""
                 while b"redis-waits" not in seen:
@@ -268,15 +250,9 @@ def what_is_refused(t, c):
                 p.kill()
     with t.claim("a second process on the same Redis database is refused, whether it has the same node id or not"):
         c.start(1)
-        words = c.command(1)
-        words[words.index("--data") + 1] = str(c.dir / "elsewhere")
-        words[words.index("--config") + 1] = str(moved(c, BASE + 30))
-        p = subprocess.run(words, capture_output=True, timeout=40, cwd=c.dir, check=False)
-        assert p.returncode == 1 and b"in use by another kvnode" in p.stderr, p.stderr
-        words[words.index("--id") + 1] = "node-2"
-        words[words.index("--data") + 1] = str(c.dir / "elsewhere-2")
-        p = subprocess.run(words, capture_output=True, timeout=40, cwd=c.dir, check=False)
-        assert p.returncode == 1 and b"the data of node node-1" in p.stderr, p.stderr
+        elsewhere = "--config", moved(c, BASE + 30), "--data"
+        assert "in use by another kvnode" in c.refused_start(1, *elsewhere, c.dir / "elsewhere")
+        assert "the data of node node-1" in c.refused_start(1, "--id", "node-2", *elsewhere, c.dir / "elsewhere-2")
         eq(c.http("PUT", "/kv/after", b"1", node=1).status, 201)
 
 
@@ -295,14 +271,14 @@ def not_there_yet(t, c):
     c.redis[2].kill9()
     with t.claim("/health of a node that was started while its Redis is down is 503, and the node can be stopped"):
         c.start(2, wait=False)
-        status, text = wait_until(lambda: (h := health(c, 2))[0] == 503 and h, 20, "node-2 says 503")
+        text = c.wait_health(2, 503)
         assert "waits for its store" in text and f"127.0.0.1:{c.redis[2].port}" in text and "refused" in text, text
         eq(c.http("GET", "/kv/a/small", node=2).status, 503)
         eq(c.http("PUT", "/kv/meanwhile", b"1").status, 201)
         eq(c.stop(2), [0])
     with t.claim("a node that was started before its Redis works as soon as the Redis is up"):
         c.start(2, wait=False)
-        wait_until(lambda: health(c, 2)[0] == 503, 20, "node-2 says 503")
+        c.wait_health(2, 503)
         pid = c.pid(2)
         c.redis[2].start()
         c.wait("started", nodes=[2])

@@ -34,7 +34,7 @@ def test_a_node_whose_log_was_cut_after_a_crash_recovers_before_it_votes(make_cl
     os.truncate(log, old_len)  # as by redis-check-aof --fix
     cluster.redis[1].start()
     cluster.start(1, 3, wait=False)
-    wait_until(lambda: " recovery-waits " in cluster.log(1), 30, "the node waits for the other copy")
+    cluster.wait_logged(1, " recovery-waits ")
     assert cluster.http("GET", "/kv/k0", node=3).status == 503
     cluster.redis[2].start()
     cluster.start(2)
@@ -104,5 +104,5 @@ def test_periodic_dumps_fit_beside_the_log(small_disk, make_cluster):
 def test_a_node_on_redis_has_saved_nothing(make_cluster):
     cluster = make_cluster(RedisCluster, on=[3])
     put_all(cluster, b"value")
-    own, = (node for node in cluster.http("GET", "/status", node=3).json()["nodes"] if "saved_bytes" in node)
+    own, = (node for node in cluster.status(3)["nodes"] if "saved_bytes" in node)
     assert own["saved_bytes"] == cluster.metric(3, "kvfs_store_saved_bytes") == 0

@@ -22,11 +22,6 @@ class Secured(TokenCluster, RedisCluster):
     def use_socket(self):
         self.address = f"redis+unix://{self.dir}/redis.sock?db=2"
 
-    def refusal(self):
-        done = subprocess.run(self.command(1), capture_output=True, text=True, timeout=60, check=False)
-        assert done.returncode == 1, done.stderr
-        return done.stderr
-
     def check_works(self):
         self.start()
         assert self.call("admin", "PUT", "/kv/key", b"secret").status // 100 == 2
@@ -50,7 +45,7 @@ def test_a_redis_with_a_password_is_accepted(cluster):
 
 def test_a_redis_without_a_password_is_refused_before_anything_is_stored(cluster):
     without_password(cluster)
-    assert "admits anybody" in cluster.refusal()
+    assert "admits anybody" in cluster.refused_start(1)
     assert cluster.redis[1].ask("DBSIZE") == 0
 
 
@@ -59,7 +54,7 @@ def test_a_user_of_its_own_is_not_enough(cluster):
     redis.ask("ACL", "SETUSER", "kvfs", "on", f">{redis.password}", "~kvfs:*", "+@all")
     redis.ask("ACL", "SETUSER", "default", "nopass")
     cluster.address = f"redis://kvfs@127.0.0.1:{redis.port}/0"
-    assert "admits anybody" in cluster.refusal()
+    assert "admits anybody" in cluster.refused_start(1)
     redis.ask("ACL", "SETUSER", "default", "off")
     cluster.check_works()
 
@@ -71,7 +66,7 @@ def test_any_user_without_a_password_is_refused(cluster, name):
               "+config|get", "+acl|list")
     redis.ask("ACL", "SETUSER", name, "on", "nopass", "~*", "+@all")
     cluster.address = f"redis://kvfs@127.0.0.1:{redis.port}/0"
-    assert f'admits anybody as the user "{name}"' in cluster.refusal()
+    assert f'admits anybody as the user "{name}"' in cluster.refused_start(1)
     redis.ask("ACL", "SETUSER", name, "off")
     cluster.check_works()
 
@@ -92,12 +87,12 @@ def test_a_node_that_may_not_list_the_users_works(cluster):
 def test_a_socket_needs_no_password_if_it_is_the_only_way_in(cluster):
     without_password(cluster)
     cluster.use_socket()
-    assert 'set "port 0"' in cluster.refusal()
+    assert 'set "port 0"' in cluster.refused_start(1)
     cluster.redis[1].ask("CONFIG", "SET", "port", "0")
     cluster.dir.chmod(0o755)
     (cluster.dir / "redis.sock").chmod(0o777)
     if all(parent.stat().st_mode & 1 for parent in cluster.dir.parents):
-        assert "every user can connect" in cluster.refusal()
+        assert "every user can connect" in cluster.refused_start(1)
     (cluster.dir / "redis.sock").chmod(0o770)
     cluster.check_works()
 
@@ -108,7 +103,7 @@ def test_files_that_all_can_read_are_refused(cluster):
         pytest.skip("the directory for tests is private")
     subprocess.run(["chmod", "-R", "o+rX", path], check=True)
     cluster.dir.chmod(0o755)
-    assert f"chmod 700 {path}" in cluster.refusal()
+    assert f"chmod 700 {path}" in cluster.refused_start(1)
     path.chmod(0o700)
     cluster.check_works()
 

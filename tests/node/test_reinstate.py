@@ -4,7 +4,7 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, eq  # noqa: E402
 
 
 def unmount(c, i):
@@ -16,11 +16,7 @@ def remount(c, i):
     c.wipe(i)
     (c.dir / f"volume-{i}").rename(c.data_dir(i))
     c.start(i, wait=False)
-    wait_logged(c, i, "--reinstate")
-
-
-def wait_logged(c, i, text):
-    wait_until(lambda: text in c.log(i).rsplit("--- start", 1)[-1], 60, f"node-{i} logs {text}")
+    c.wait_logged(i, "--reinstate")
 
 
 with Claims() as t:
@@ -37,7 +33,7 @@ with Claims() as t:
             c.stop()
             c.start(3)
             c.start(1, wait=False, extra=["--reinstate"])
-            wait_logged(c, 1, "recovery-waits")
+            c.wait_logged(1, "recovery-waits")
             eq(c.http("GET", "/health").status, 503)
             c.start(2)
             eq(c.replica(1, "k")[2], b"new")
@@ -45,6 +41,5 @@ with Claims() as t:
             c.stop(1)
             c.wipe(1)
             c.start(1, wait=False, extra=["--reinstate"])
-            eq(c.procs[1].wait(60), 1)
-            del c.procs[1]
+            eq(c.wait_exit(1), 1)
             assert "holds no keys" in c.log(1), c.log(1)

@@ -31,7 +31,7 @@ def test_a_running_node_is_accepted_for_twenty_years_by_clients_with_wrong_clock
 def test_a_node_starts_after_its_first_certificate_has_expired(cluster):
     cluster.set_day(3000)
     cluster.start(wait=False)
-    wait_until(lambda: " listening " in cluster.log(1), 30, "the node starts")
+    cluster.wait_logged(1, " listening ")
     assert cluster.is_accepted_on(3000)
 
 

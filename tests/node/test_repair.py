@@ -4,17 +4,13 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from clusters.keys import put
 from kvtest import Claims, Cluster, eq, meanwhile, wait_until  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
 LARGE = os.urandom(3 << 20)
 PACKED = LARGE[:3 << 19]  # its blocks are stored in a single file
-
-
-def put(c, key, value, node=1):
-    a = c.http("PUT", f"/kv/{key}", value, node=node)
-    assert a.status in (200, 201), a
 
 
 def behind(t, c):

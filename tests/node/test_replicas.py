@@ -3,13 +3,13 @@ import contextlib
 import json
 import os
 import socket
-import subprocess
 import sys
 import threading
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import KVNODE, Claims, Cluster, Gateway, eq, request, soon, wait_until  # noqa: E402
+from clusters.keys import list_keys
+from kvtest import Claims, Cluster, Gateway, eq, soon, wait_until  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
@@ -48,44 +48,25 @@ def everywhere(t, c):
         eq(c.http("GET", "/replica/nothing").status, 404)
 
     with t.claim("a request that names another ring is refused with 409, one with the right ring is served"):
-        ring = c.http("GET", "/status").json()["ring"]["fingerprint"]
+        ring = c.status()["ring"]["fingerprint"]
         eq(c.http("GET", "/replica/user:42", headers={"Kvfs-Ring": ring}).status, 200)
         eq(c.http("GET", "/replica/user:42", headers={"Kvfs-Ring": "0123456789abcdef"}).status, 409)
 
 
 def gateway(t, c):
     """A gateway serves the same requests as a node, but stores nothing."""
-    port = BASE + 9
-    with open(c.dir / "gateway.log", "wb") as log:
-        args = ["-config", str(c.config_path), "-gateway", f"localhost:{port}"]
-        p = subprocess.Popen([KVNODE, *args], stderr=log, cwd=c.dir)
-    try:
-        def up():
-            try:
-                return request(port, "GET", "/health").status == 200
-            except OSError:
-                return False
-
-        wait_until(up, 20, "the gateway answers")
-
-        def sees_all():
-            return all(n["alive"] for n in request(port, "GET", "/status").json()["nodes"])
-
-        wait_until(sees_all, 20, "it sees all nodes alive")
+    with c.gateway() as g:
+        g.wait_ready()
+        wait_until(lambda: all(n["alive"] for n in g.nodes().values()), 20, "it sees all nodes alive")
         with t.claim("a gateway serves PUT, GET, listings and DELETE, and has no copy itself"):
-            eq(request(port, "PUT", "/kv/through", b"the gateway").status, 201)
-            eq(request(port, "GET", "/kv/through").body, b"the gateway")
-            eq(request(port, "GET", "/replicas/user:42").body, expected(c, "user:42", ORDERS["user:42"]))
-            eq([k["key"] for k in request(port, "GET", "/kv?prefix=thr").json()["keys"]], ["through"])
-            eq(request(port, "GET", "/replica/through").status, 404)
-            eq(request(port, "DELETE", "/kv/through").status, 204)
+            eq(g.http("PUT", "/kv/through", b"the gateway").status, 201)
+            eq(g.http("GET", "/kv/through").body, b"the gateway")
+            eq(g.http("GET", "/replicas/user:42").body, expected(c, "user:42", ORDERS["user:42"]))
+            eq(list_keys(g, "prefix=thr"), ["through"])
+            eq(g.http("GET", "/replica/through").status, 404)
+            eq(g.http("DELETE", "/kv/through").status, 204)
         with t.claim("a gateway exits with 0 on SIGTERM"):
-            p.terminate()
-            eq(p.wait(15), 0)
-    finally:
-        if p.poll() is None:
-            p.kill()
-        p.wait()
+            eq(g.stop(15), 0)
 
 
 def some_nodes(t):
@@ -122,7 +103,7 @@ def some_nodes(t):
 
 def full_report(c):
     """Returns what a write reports of its replicas, or None if it did not wait for one of them."""
-    soon(lambda: all(n["alive"] for n in c.http("GET", "/status").json()["nodes"]), True)
+    soon(lambda: all(n["alive"] for n in c.status()["nodes"]), True)
     rows = c.http("PUT", "/kv/report", b"1").json()["replications"]
     return None if any(r["status"] == "pending" for r in rows) else rows
 
@@ -138,12 +119,12 @@ def other_ring(t):
             c.config_path = right
 
             def differ(node):
-                return [n.get("ring_agrees") is False for n in c.http("GET", "/status", node=node).json()["nodes"]]
+                return [n.get("ring_agrees") is False for n in c.status(node)["nodes"]]
 
             c.wait_ready(3)
             wait_until(lambda: differ(1) == differ(2) == [False, False, True], 30, "node-3 is named by the others")
             wait_until(lambda: differ(3) == [True, True, False], 30, "the others are named by node-3")
-            row = c.http("GET", "/status").json()["nodes"][2]
+            row = c.status()["nodes"][2]
             eq(row["last_error"], "another ring: virtual_nodes: 50 there, 100 in cluster.json")
             eq([c.log(i).count(" ring-differs ") for i in c.nodes()], [1, 1, 2])
             assert all(f" ring-differs node=node-{i} " in c.log(3) for i in (1, 2)), c.log(3)
@@ -153,8 +134,7 @@ def other_ring(t):
             eq(c.http("PUT", "/kv/x", b"2", node=3).status, 409)
             eq(c.http("GET", "/kv/x", node=2).body, b"1")
         with t.claim("a node that is restarted with the right ring agrees with the others again"):
-            c.stop(3)
-            c.start(3)
+            c.restart(3)
             wait_until(lambda: differ(1) == differ(3) == [False] * 3, 30, "nobody differs")
 
 
@@ -196,13 +176,12 @@ def wrong_addresses(t):
             swapped = config(f"localhost:{c.port(2)}", f"localhost:{c.port(1)}")
             c.sigstop(1)  # so that node-2 is first down for another reason
             c.start(3, wait=False, extra=["--config", str(swapped)])
-            wait_until(lambda: "node-down node=node-2" in c.log(3).rsplit("--- start", 1)[-1], 30, "node-2 is down")
+            c.wait_logged(3, "node-down node=node-2")
             c.sigcont(1)
             for i in (1, 2):
                 line = f'node-down node=node-{i} addr=localhost:{c.port(3 - i)} reason="another node answers at this address"'
-                wait_until(lambda line=line: line in c.log(3), 30, line)
-            c.stop(3)
-            c.start(3)  # until all see each other alive
+                c.wait_logged(3, line)
+            c.restart(3)  # until all see each other alive
             eq([c.http("GET", "/health", node=i).status for i in c.nodes()], [200] * 3)
         with t.claim("a node that has the addresses of two is no majority by itself"):
             for alive in (1, 2):
@@ -216,7 +195,7 @@ def wrong_addresses(t):
             door = Door(BASE + 28, c.port(2))
             with Gateway(config(f"127.0.0.1:{BASE + 28}", f"localhost:{c.port(2)}"), BASE + 29, c.dir / "gateway.log") as g:
                 g.wait_ready()
-                wait_until(lambda: "another node answers" in g.log_path.read_text(), 30, "node-1 is down")
+                g.wait_logged("another node answers")
                 door.to = c.port(1)
                 wait_until(lambda: g.nodes()["node-1"]["alive"], 20, "node-1 is back")
 

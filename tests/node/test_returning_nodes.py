@@ -5,9 +5,9 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import CHANGE_LIMIT_S, address, join, run, status
-from kvctl import kvctl
-from kvtest import Claims, Cluster, eq, wait_until
+from clusters.elastic import address, join, status, wait_status
+from kvctl import kvctl, run
+from kvtest import Claims, Cluster, eq
 from ports import free_ports
 from clusters.secured import SecuredCluster
 
@@ -24,7 +24,7 @@ with Claims() as t:
             edited.write_text(json.dumps({**c.config, "nodes": [{"id": "node-1", "addr": address(c, 1)}]}))
             kvctl(None, "--config", edited, "cert", "node-1")
             c.start(wait=False, extra=["--config", str(edited), "--listen", address(c, 1)])
-            wait_until(lambda: status(c, 1), CHANGE_LIMIT_S, "node-1 responds")
+            wait_status(c, 1)
             run(c, "node", "move", f"node-1={address(c, 1)}")
             eq(status(c, 1)["nodes"][0]["addr"], address(c, 1))
             eq(c.http("GET", "/kv/k").body, b"v")
@@ -37,7 +37,7 @@ with Claims() as t:
         c.wait("ring")
         assert c.http("PUT", "/kv/k", b"new").status < 300
         c.start(3, wait=False)
-        wait_until(lambda: "delete its data directory" in c.log(3), CHANGE_LIMIT_S, "node-3 says what to do")
+        c.wait_logged(3, "delete its data directory")
         eq(status(c, 3)["state"], "removed")
         eq(c.http("GET", "/kv/k", node=3).body, b"new")
 

@@ -7,8 +7,10 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from clusters.keys import list_keys
 from features import wire  # noqa: E402
-from clusters.elastic import check_placement, fill, join, run, status  # noqa: E402
+from clusters.elastic import check_placement, fill, join, wait_status  # noqa: E402
+from kvctl import run
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
 from ports import free_ports
 
@@ -37,13 +39,9 @@ def put_all(c, value, node=1):
         eq(c.http("PUT", f"/kv/{key}", value, node=node).status // 100, 2)
 
 
-def wait_logged(c, i, text):
-    wait_until(lambda: text in c.log(i).rsplit("--- start", 1)[-1], 60, f"node-{i} logs {text}")
-
-
 def remembered_mark(c, witness, of):
     """Asks as if it were that node. Epoch 0 only."""
-    hello = wire.message(int(status(c, witness)["ring"]["fingerprint"], 16), "HELLO", node=of - 1)
+    hello = wire.message(c.fingerprint(witness), "HELLO", node=of - 1)
     body = c.http("POST", "/replica", hello, node=witness).body
     n_known, = struct.unpack_from("<I", body, 37)
     return dict(struct.iter_unpack("<IQ", body[41:41 + 12 * n_known]))[KNOWN_MARK | of - 1]
@@ -66,12 +64,12 @@ def one_node(t, c):
         c.stop(1)
         revert(c, 1)
         c.start(1, wait=False)
-        wait_logged(c, 1, "recovery-waits")
+        c.wait_logged(1, "recovery-waits")
         assert "reverted witness=node-2" in c.log(1).replace('"', ""), c.log(1)
         c.stop(2, 1)
         c.start(1, 3, wait=False)  # it remembers, although the witness is away
         c.wait_ready(3)
-        wait_logged(c, 1, "recovery-waits")
+        c.wait_logged(1, "recovery-waits")
         eq(c.http("GET", "/kv/k0", node=3).status, 503)
         c.start(2)
         for key in KEYS:
@@ -90,15 +88,14 @@ def one_node(t, c):
         for key in KEYS[1:] + ["large"]:
             eq(c.http("DELETE", f"/kv/{key}").status, 204)
         for i in c.nodes():
-            wait_until(lambda: [status(c, i).get(kind) for kind in ("live_keys", "tombstones")] == [1, 0], 120,
-                       "the tombstones are dropped")
+            wait_status(c, i, live_keys=1, tombstones=0)
         c.kill9(1)
         revert(c, 1)
         c.start(1)
-        wait_logged(c, 1, "recovered")
-        wait_until(lambda: status(c, 1).get("live_keys") == 1, 60, "node-1 has one key")
+        c.wait_logged(1, "recovered")
+        wait_status(c, 1, live_keys=1)
         eq(c.replica(1, "k0")[2], b"newer")
-        eq([entry["key"] for entry in c.http("GET", "/kv").json()["keys"]], ["k0"])
+        eq(list_keys(c), ["k0"])
 
 
 def whole_cluster(t, c):
@@ -114,12 +111,10 @@ def whole_cluster(t, c):
         c.start(3)
         for i in 1, 2:
             c.start(i, wait=False)
-            wait_logged(c, i, "see --reinstate")
+            c.wait_logged(i, "see --reinstate")
             c.stop(i)
-        c.stop()
-        c.start(extra=["--reinstate"])
-        c.stop()
-        c.start()
+        c.restart(extra=["--reinstate"])
+        c.restart()
         values = {value for _, _, value in c.wait_same(KEYS, 60, "the replicas agree").values()}
         assert values <= {b"1", b"2", b"3"}, values  # later writes may be in a minority of the snapshots
 
@@ -134,7 +129,7 @@ def ring_change(t, c):
         c.stop(1)
         revert(c, 1)
         c.start(1)
-        wait_logged(c, 1, "recovered")
+        c.wait_logged(1, "recovered")
         check_placement(c, values)
 
     with t.claim("copies that run beside their nodes, with the same file, disturb none of them"):
@@ -154,7 +149,7 @@ def ring_change(t, c):
         assert all(b"reverted" in c.http("GET", "/health", node=i).body for i in (12, 13))
         for i in 1, 2, 3:
             eq(c.http("GET", "/health", node=i).status, 200)
-            assert "reverted" not in c.log(i).rsplit("--- start", 1)[-1], c.log(i)
+            assert "reverted" not in c.last_log(i), c.log(i)
 
 
 with Claims() as t:

@@ -3,8 +3,8 @@ import json
 
 import pytest
 
-from kvctl import kvctl
-from kvtest import Gateway, soon
+from kvctl import kvctl, run
+from kvtest import soon
 from clusters.disks import ShimCluster
 from clusters.s3 import Client, ServesS3
 from clusters.tokens import TokenCluster, bearer
@@ -36,14 +36,13 @@ def test_a_node_that_has_confirmed_refuses_even_alone_and_after_a_crash(cluster)
 
 
 def test_s3_and_a_gateway_refuse_at_once(cluster):
-    created = json.loads(kvctl(cluster, "--json", "token", "create", "s3", "--s3").stdout)
+    created = run(cluster, "token", "create", "s3", "--s3")
     clients = [Client(cluster.s3_port(i), created["access_key"], created["secret_key"]) for i in (1, 2, 3, GATEWAY)]
-    with Gateway(cluster.config_path, cluster.port(GATEWAY), cluster.dir / "gateway.log",
-                 ["--s3", f"localhost:{cluster.s3_port(GATEWAY)}"]) as gateway:
+    with cluster.gateway("--s3", f"localhost:{cluster.s3_port(GATEWAY)}") as gateway:
         gateway.wait_ready()
         soon(lambda: [client.get("box/secret").status for client in clients], [200] * 4)
         for name in "s3", "leaver":
-            assert json.loads(kvctl(cluster, "--json", "token", "revoke", name).stdout)["unconfirmed"] == []
+            assert run(cluster, "token", "revoke", name)["unconfirmed"] == []
         assert [client.get("box/secret").status for client in clients] == [403] * 4
         assert gateway.http("GET", "/kv/box/secret", headers=bearer(cluster.tokens["leaver"])).status == 401
 
@@ -67,6 +66,6 @@ def test_a_node_that_responds_but_is_cut_off_is_named(cluster):
              for i, node in enumerate(cluster.config["nodes"], 1)]
     (astray := cluster.dir / "astray.json").write_text(json.dumps({**cluster.config, "nodes": nodes}))
     cluster.start(3, wait=False, extra=["--config", astray])
-    soon(lambda: cluster.log(3).count(" listening "), 2)
+    cluster.wait_logged(3, " listening ")
     done = kvctl(cluster, "token", "revoke", "leaver", code=5)
     assert b"node-3 has not confirmed" in done.stderr and b"token table cannot be read" in done.stderr

@@ -1,18 +1,16 @@
 """kvctl node, ring and config on real nodes: plans, refusals, and changes that meet failures."""
-import contextlib
-import http.server
 import json
 import os
 import pathlib
 import pty
 import subprocess
 import sys
-import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import (CHANGE_LIMIT_S, address, check_placement, fill, join, numbers, owners, refusal, run,
-                              status, throttled, wait_phase)
-from kvctl import KVCTL, kvctl
+from clusters.elastic import (CHANGE_LIMIT_S, address, check_placement, fill, join, numbers, owners, refusal, status,
+                              throttled, wait_status)
+from clusters.stand_ins import json_handler, serving
+from kvctl import background, kvctl, run
 from clusters.kvredis import RedisCluster
 from kvtest import Claims, Cluster, eq, soon, wait_until
 from ports import free_ports
@@ -20,32 +18,7 @@ from ports import free_ports
 BASE_PORT = free_ports()
 MIB = 1 << 20
 MIXED = {"hash": "fnv1a-mix"}
-
-
-@contextlib.contextmanager
-def background(c, *args):
-    with subprocess.Popen([KVCTL, "--config", c.config_path, *args], stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                          text=True) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-
-
-@contextlib.contextmanager
-def serving(port, document):
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_GET(self):
-            self.send_response_only(200)
-            self.end_headers()
-            self.wfile.write(json.dumps(document).encode())
-
-    with http.server.HTTPServer(("127.0.0.1", port), Handler) as server:
-        threading.Thread(target=server.serve_forever, args=[0.02]).start()
-        try:
-            yield
-        finally:
-            server.shutdown()
+PIPES = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
 
 
 def on_terminal(c, typed, *args, code):
@@ -80,7 +53,7 @@ def check_refusals(c, fourth):
     with t.claim("a node without room, or of another cluster, is refused"):
         for fields, message in [({"disk_free": 1 << 20, "disk_total": 2 << 20}, "would not fit: node-4 needs"),
                                 ({"cluster_id": "0123456789abcdef"}, "another cluster")]:
-            with serving(c.port(9), {**status(c, 4), "addr": address(c, 9), **fields}):
+            with serving(c.port(9), json_handler(lambda _: {**status(c, 4), "addr": address(c, 9), **fields})):
                 has(refusal(c, "node", "add", f"node-4={address(c, 9)}"), message)
 
     with t.claim("a refusal, a dry run, and no for an answer change nothing"):
@@ -102,20 +75,20 @@ def check_growing(c, values, fourth):
         eq(numbers(run(c, "config")["nodes"]), {1, 2, 3, 4})
 
     with t.claim("of two changes at once one is refused, and an abort ends the other"), throttled(c):
-        with (background(c, "ring", "set", "hash=fnv1a") as a,
-              background(c, "ring", "set", "replication_factor=4") as b):
+        with (background(c, "ring", "set", "hash=fnv1a", **PIPES) as a,
+              background(c, "ring", "set", "replication_factor=4", **PIPES) as b):
             refused, = wait_until(lambda: [p for p in (a, b) if p.poll() is not None], CHANGE_LIMIT_S, "a refusal")
             eq(refused.returncode, 1)
-            wait_phase(c, 1, "moving")
+            wait_status(c, 1, phase="moving")
             eq(run(c, "ring", "abort")["ring"], {"replication_factor": 3, "virtual_nodes": 100, **MIXED})
             has((b if refused is a else a).communicate(timeout=CHANGE_LIMIT_S)[1], "was aborted")
         check_placement(c, values)
 
     with t.claim("a move outlasts kvctl, an old node and the new one being killed"):
         with throttled(c):
-            with background(c, "node", "add", *join(c, 5)) as adding:
+            with background(c, "node", "add", *join(c, 5), **PIPES) as adding:
                 assert any("Moving: " in line and "node-5" in line for line in adding.stderr)
-                wait_phase(c, 5, "moving")
+                wait_status(c, 5, phase="moving")
             c.kill9(1, 5)
             join(c, 5)
             c.wait("started")
@@ -163,7 +136,7 @@ def check_one_to_three(c, store):
     values, operands = fill(c), join(c, 2, 3)
     with t.claim(f"{store}: an abort restores service after all new nodes have died"), throttled(c):
         run(c, "node", "add", *join(c, 4), "--no-wait")
-        wait_phase(c, 1, "moving")
+        wait_status(c, 1, phase="moving")
         c.kill9(4)
         eq(run(c, "ring", "abort")["may_switch_off"], ["node-4"])
         for key, value in values.items():
@@ -212,8 +185,7 @@ with Claims() as t:
             cluster.start(extra=["--listen", address(cluster, 1)], wait=False)
             cluster.wait_ready(1)
             run(cluster, "node", "move", f"node-1={address(cluster, 1)}")
-            cluster.stop()
-            cluster.start(wait=False)
+            cluster.restart(wait=False)
             cluster.wait_ready(1)
             check_placement(cluster, stored)
     with RedisCluster(base_port=BASE_PORT + 40, on=[1, 2, 3], **single) as cluster:

@@ -1,6 +1,4 @@
 """test_rollback.py - a store that holds less than it acknowledged never votes."""
-import contextlib
-import http.client
 import os
 import shutil
 import struct
@@ -9,6 +7,7 @@ import tempfile
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
+from clusters.keys import create_all
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
 from ports import free_ports
 
@@ -48,18 +47,6 @@ def damages(path):
             yield f"length flipped at {at}", flip(data, at + 5)
 
 
-def health(c, node):
-    with contextlib.suppress(OSError, http.client.HTTPException):
-        return c.http("GET", "/health", node=node).status
-    return None
-
-
-def put(c, values):
-    for key, value in values.items():
-        eq(c.http("PUT", f"/kv/{key}", value).status, 201)
-    return values
-
-
 def sweep(c, values, pattern):
     """Damages each file in each way. The only node must refuse to start, fail a read, or be right."""
     (c.data_dir(1) / "reserve").write_bytes(b"")
@@ -78,7 +65,7 @@ def sweep(c, values, pattern):
                 elif left is not None:
                     target.write_bytes(left)
             c.start(wait=False)
-            wait_until(lambda: c.procs[1].poll() is not None or health(c, 1), 60, "it starts or exits")
+            wait_until(lambda: c.procs[1].poll() is not None or c.health(1).status, 60, "it starts or exits")
             if c.procs[1].poll() is not None:
                 eq(c.procs.pop(1).returncode, 1, f"{path.name} {name}: {c.log(1)[-250:]}")
                 n_refused += 1
@@ -98,10 +85,9 @@ def sweep(c, values, pattern):
 
 def every_file(t):
     with t.claim("no damage to any one file makes a key absent or wrong"), Cluster(1, BASE, rf=1) as c:
-        values = put(c, {"table": b"1", "large": b"2" * 300_000, "inline-blocks": b"4" * 100_000})
-        c.stop()
-        c.start()
-        values |= put(c, {f"log{i}": b"3" for i in range(3)})
+        values = create_all(c, {"table": b"1", "large": b"2" * 300_000, "inline-blocks": b"4" * 100_000})
+        c.restart()
+        values |= create_all(c, {f"log{i}": b"3" for i in range(3)})
         c.kill9()
         sweep(c, values, "*")
 
@@ -110,8 +96,8 @@ def older_log(t):
     with t.claim("no damage to a log before the newest makes a key absent"), Cluster(1, BASE, rf=1) as c:
         values = {}
         while len(logs := sorted(c.data_dir(1).glob("db/*.log"))) < 3:
-            values |= put(c, {f"k{len(values)}": b"v" * 30_000})
-        values |= put(c, {"last": b"v"})
+            values |= create_all(c, {f"k{len(values)}": b"v" * 30_000})
+        values |= create_all(c, {"last": b"v"})
         c.kill9()
         sweep(c, values, logs[1].name)
 
@@ -121,13 +107,13 @@ def minority(t, fsync):
             Cluster(3, BASE, fsync=fsync) as c:
         c.stop(1, 3)
         c.start(1)  # its incarnation is in a table now
-        values = put(c, {f"k{i}": b"v" for i in range(20)})
+        values = create_all(c, {f"k{i}": b"v" for i in range(20)})
         c.kill9()
         for log in c.data_dir(1).glob("db/*.log"):
             log.unlink()
         c.start(1, 3, wait=False)
         c.wait("started", nodes=[3])
-        eq(wait_until(lambda: health(c, 1), 60, "node-1 answers"), 503)
+        eq(wait_until(lambda: c.health(1).status, 60, "node-1 answers"), 503)
         eq(c.http("PUT", "/kv/k0", b"other", {"If-None-Match": "*"}).status, 503)
         c.start(2)
         for key, value in values.items():

@@ -8,7 +8,8 @@ import tarfile
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import fill, owners  # noqa: E402
-from kvctl import kvctl  # noqa: E402
+from clusters.keys import put_all
+from kvctl import kvctl, run  # noqa: E402
 from kvtest import Claims, Cluster, eq, together  # noqa: E402
 from ports import free_ports
 
@@ -26,23 +27,17 @@ def salvage(c, code=0):
     return files, done.stderr.decode()
 
 
-def put(c, values, node=1):
-    for key, value in values.items():
-        eq(c.http("PUT", f"/kv/{key}", value, node=node).status // 100, 2)
-    return values
-
-
 def live(values):
     return {key: value for key, value in values.items() if value is not None}
 
 
 with Claims() as t:
     with t.claim("the last node of three gives up every key"), Cluster(3, BASE) as c:
-        values = fill(c) | put(c, {"large": random.Random(2).randbytes(5 << 20), "a": b"1", "a.txt": b"2",
+        values = fill(c) | put_all(c, {"large": random.Random(2).randbytes(5 << 20), "a": b"1", "a.txt": b"2",
                                    "a/b": b"3"})
         c.wait_same(values, 60, "all nodes have the keys")
         c.kill9(2, 3)
-        problem, *_ = json.loads(kvctl(c, "--json", "status", code=3).stdout)["problems"]
+        problem, *_ = run(c, "status", code=3)["problems"]
         assert all(word in problem["next_step"] for word in ("--without-quorum", "--accept-data-loss")), problem
         files, warnings = salvage(c)
         values["a/%00key"] = values.pop("a")
@@ -54,10 +49,10 @@ with Claims() as t:
     with t.claim("of two remaining nodes the newer version wins, also a deletion, across pages"), \
             Cluster(5, BASE, rf=5, fsync="never") as c:
         values = {f"k{i:04}": b"old" for i in range(1100)}
-        together(*(lambda n=n: put(c, dict(list(values.items())[n::4])) for n in range(4)))
+        together(*(lambda n=n: put_all(c, dict(list(values.items())[n::4])) for n in range(4)))
         c.wait_same(["k0000", "k0500", "k1099"], 60, "all nodes have these")
         c.kill9(1)
-        values |= put(c, {"k0500": b"new", "k0999a": b"added"}, node=2)
+        values |= put_all(c, {"k0500": b"new", "k0999a": b"added"}, node=2)
         for key in "k0000", "k1099":
             eq(c.http("DELETE", f"/kv/{key}", node=2).status, 204)
             del values[key]

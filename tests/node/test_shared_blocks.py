@@ -3,8 +3,9 @@ import random
 
 import pytest
 
-from clusters.elastic import CHANGE_LIMIT_S, join, run, status
-from kvtest import wait_until
+from clusters.elastic import join, status
+from clusters.keys import create_all
+from kvctl import run
 
 N_SNAPSHOTS = 12
 KIB = 1 << 10
@@ -15,8 +16,7 @@ def fill(cluster, n_files, size):
     """Each snapshot has another version of a large file. Returns the first versions, and the bytes of one copy."""
     rng = random.Random(1)
     values = {f"file-{rng.getrandbits(32)}": rng.randbytes(size) for _ in range(n_files)}
-    for key, value in values.items():
-        assert cluster.http("PUT", f"/kv/{key}", value).status == 201
+    create_all(cluster, values)
     is_small = size <= 64 * KIB
     for i in range(N_SNAPSHOTS):
         run(cluster, "snapshot", "create", f"s{i}")
@@ -27,10 +27,6 @@ def fill(cluster, n_files, size):
 
 def served(cluster, i):
     return cluster.metric(i, 'kvfs_http_sent_bytes_total{route="replica"}')
-
-
-def await_recovery(cluster, i):
-    wait_until(lambda: " recovered " in cluster.log(i), CHANGE_LIMIT_S, "the node recovers")
 
 
 def assert_has_first_snapshot(cluster, i, values):
@@ -50,7 +46,7 @@ def test_a_new_disk_gets_each_byte_once_and_reads_none_back(make_cluster, source
     cluster.wipe(2)
     before = {i: served(cluster, i) for i in sources}
     cluster.start(2)
-    await_recovery(cluster, 2)
+    cluster.wait_logged(2, " recovered ")
     sent = [served(cluster, i) - earlier for i, earlier in before.items()]
     assert stored <= sum(sent) and max(sent) < 1.25 * stored
     assert stored <= cluster.repair(2)["bytes_copied"] < 1.25 * stored
@@ -65,7 +61,7 @@ def test_a_store_that_may_have_lost_writes_reads_each_block_back_once(make_clust
     cluster.kill9(2)
     (cluster.data_dir(2) / "in-use").write_text("01234567-89ab-cdef-0123-456789abcdef\n")  # the id of another boot
     cluster.start(2)
-    await_recovery(cluster, 2)
+    cluster.wait_logged(2, " recovered ")
     assert n_files * size <= served(cluster, 2) < 1.5 * n_files * size
     assert_has_first_snapshot(cluster, 2, values)
 

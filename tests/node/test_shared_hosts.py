@@ -4,8 +4,8 @@ import socket
 
 import pytest
 
-from clusters.elastic import join, run
-from kvctl import kvctl
+from clusters.elastic import join
+from kvctl import kvctl, run
 from kvtest import Cluster, unavailable
 
 WARNING = b"several replicas on the same host"
@@ -45,7 +45,7 @@ def test_node_add_and_status_warn_until_the_host_is_a_zone(make_cluster):
     assert run(cluster, "status")["problems"] == []
     assert WARNING in kvctl(cluster, "node", "add", *join(cluster, 4)).stderr
     cluster.wait("started")
-    problem, = json.loads(kvctl(cluster, "--json", "status", code=5).stdout)["problems"]
+    problem, = run(cluster, "status", code=5)["problems"]
     assert problem["kind"] == "shared_host" and problem["cause"].endswith("without localhost")
     assert WARNING not in kvctl(cluster, "node", "set", "node-1,zone=a", "node-4,zone=a").stderr
     assert run(cluster, "status")["problems"] == []

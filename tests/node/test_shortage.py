@@ -1,7 +1,5 @@
 """test_shortage.py - a store works again by itself after a passing shortage, or the loss of values/."""
-import contextlib
 import errno
-import http.client
 import os
 import shutil
 import socket
@@ -12,21 +10,12 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.disks import ShimCluster  # noqa: E402
-from kvtest import Claims, Cluster, Threads, eq, unavailable, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Threads, eq, unavailable  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
 LARGE = b"v" * 300_000
 SUSPENDED = ["unshare", "--time", "--boottime", "1000000"]  # clocks as after a long suspend
-
-
-def wait_health(c, status):
-    def reached():
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            return c.http("GET", "/health").status == status
-        return False
-
-    wait_until(reached, 90, f"/health is {status}")
 
 
 def shortage(port, call, code):
@@ -38,9 +27,9 @@ def shortage(port, call, code):
         while c.http("PUT", f"/kv/k{n}", value).status == 201:
             n += 1
             assert n < 2000, "the fault has no effect"
-        wait_health(c, 503)
+        c.wait_health(1, 503, limit_s=90)
         c.no_fault(1)
-        wait_health(c, 200)
+        c.wait_health(1, 200, limit_s=90)
         eq(c.http("PUT", "/kv/after", value).status, 201)
         for i in range(n):
             eq(c.http("GET", f"/kv/k{i}").body, value)
@@ -50,7 +39,7 @@ def removed(port, name):
     with Cluster(2, port, rf=2) as c:
         eq(c.http("PUT", "/kv/before", LARGE).status, 201)
         shutil.rmtree(c.data_dir(1) / name)
-        wait_health(c, 503)
+        c.wait_health(1, 503, limit_s=90)
         c.wait("started")
         eq(c.http("PUT", "/kv/after", LARGE).status, 201)
         eq(c.http("GET", "/kv/before").body, LARGE)

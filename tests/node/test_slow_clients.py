@@ -12,7 +12,7 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, eq, read_all, wait_until
+from kvtest import Claims, Cluster, eq, read_all
 
 VALUE = bytes(range(256)) * (5 << 12)  # 5 MiB
 N_HOGS = 448  # a node has room for so many uploads
@@ -57,10 +57,6 @@ def paused_upload(c):
     return status(s)
 
 
-def await_metric(c, line, node=1):
-    wait_until(lambda: f"\n{line}\n".encode() in c.http("GET", "/metrics", node=node).body, HANG_S, line)
-
-
 def run(t, c, pool):
     for key in ("value", "unread"):
         c.http("PUT", f"/kv/{key}", VALUE)
@@ -87,14 +83,14 @@ def run(t, c, pool):
         eq({status(s) for s in shed}, {408})
         for s in hogs:
             s.close()
-        await_metric(c, "kvfs_memory_bytes 0", node=2)
+        c.wait_metric(2, "kvfs_memory_bytes", 0, HANG_S)
         eq(c.log(2).count("overloaded"), len(shed))
     with t.claim("a stalled upload gets 408 and stores nothing"):
         eq(status(stalled), 408)
         eq(c.http("GET", "/kv/stalled").status, 404)
     with t.claim("stalled uploads and downloads are logged"), unread:
         for line in ("request-timeout method=PUT path=/kv/stalled", "request-timeout method=GET path=/kv/unread"):
-            wait_until(lambda: line in c.log(1), 30, line)
+            c.wait_logged(1, line)
     time.sleep(1)
     past_limit.set()
     with t.claim("a slow upload completes"):
@@ -103,7 +99,7 @@ def run(t, c, pool):
     with t.claim("a slow download completes"):
         eq(download.result(), VALUE)
     with t.claim("the memory of all transfers is released"):
-        await_metric(c, "kvfs_memory_bytes 0")
+        c.wait_metric(1, "kvfs_memory_bytes", 0, HANG_S)
         eq(c.stop(), [0, 0])
 
 

@@ -156,15 +156,14 @@ def appends(t, c):
 def stop(t, c):
     with t.claim("a node that is stopped while disk calls hang exits with 0 when they end"):
         with Held(c, "sync values/", lambda i: put(c, i, FILE), 24) as held:
-            wait_until(lambda: b'kvfs_http_in_flight{route="kv"} 24\n' in c.http("GET", "/metrics").body, 30, "24 writes wait")
+            c.wait_metric(1, 'kvfs_http_in_flight{route="kv"}', 24)
             stopper = Threads(1, lambda _: c.stop())
-            wait_until(lambda: "stopping" in c.log(1).rsplit("--- start", 1)[-1], 30, "the node begins to stop")
+            c.wait_logged(1, "stopping")
         eq(stopper.join(), [[0]])
     with t.claim("after a restart the node has what it acknowledged while it stopped, and each value has a single file"):
         c.start()
         check(c, held, FILE)
-        c.stop()
-        c.start(extra=["--block-lease", "1"])
+        c.restart(extra=["--block-lease", "1"])
         wait_until(lambda: n_values(c) == 24, 60, "one file each")
 
 

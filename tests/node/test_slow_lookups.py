@@ -50,7 +50,7 @@ def test_a_starting_node_serves_its_first_request(cluster):
     cluster.stop(1)
     cluster.delay(8000, 2, 3)
     cluster.start(1, wait=False)
-    wait_until(lambda: cluster.log(1).count(" listening ") == 2, BEFORE_GIVING_UP_S, "node-1 is ready")
+    cluster.wait_logged(1, " listening ", BEFORE_GIVING_UP_S)
     assert cluster.http("GET", "/kv/k").body == b"the value"
 
 
@@ -59,7 +59,7 @@ def test_a_node_serves_others_while_its_own_lookups_hang(cluster):
     cluster.stop(1)
     cluster.delay(NEVER_MS, 2, 3)
     cluster.start(1, wait=False)
-    wait_until(lambda: cluster.log(1).count(" listening ") == 2, BEFORE_GIVING_UP_S / 2, "node-1 listens")
+    cluster.wait_logged(1, " listening ", BEFORE_GIVING_UP_S / 2)
     assert cluster.http("GET", "/status").status == 200
     assert (mount.path / "k").read_bytes() == b"the value"
     with contextlib.closing(connect(cluster.port(1))) as waiting:

@@ -1,6 +1,5 @@
 """kvctl snapshot, and snapshots over HTTP: their contents, errors, schedule and space, and what they survive."""
 import base64
-import json
 import os
 import pathlib
 import random
@@ -10,14 +9,14 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from clusters.clocks import ClockedCluster
 from features import wire  # noqa: E402
 from features.backups import MIB, files_of, paused_backup, tar_of  # noqa: E402
-from clusters.clocks import WallClocks  # noqa: E402
 from clusters.disks import SmallDiskCluster  # noqa: E402
-from clusters.elastic import join, refusal, run, status  # noqa: E402
-from kvctl import kvctl  # noqa: E402
+from clusters.elastic import join, refusal, status  # noqa: E402
+from kvctl import kvctl, problems, run  # noqa: E402
 from clusters.kvredis import RedisCluster  # noqa: E402
-from kvtest import Claims, Cluster, Gateway, eq, soon, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
 from ports import free_ports
 from clusters.tokens import TokenCluster  # noqa: E402
 
@@ -28,14 +27,13 @@ FILES = {"a/empty": b"", "a/tiny": b"x", "a/small": rng.randbytes(3000), "a/two-
          **{f"many/{n:04}": rng.randbytes(40) for n in range(1100)}}
 
 
-class ClockCluster(Cluster):
+class OneClock(ClockedCluster):
     def __init__(self, **how):
-        super().__init__(start=False, **how)
-        self.clocks = WallClocks(self.dir)
+        super().__init__(**how)
         self.clocks.set("all", -time.time() % 3600 + 60)  # no hour ends unless the test says so
 
-    def command(self, i, extra=()):
-        return self.clocks.prefix("all") + super().command(i, extra)
+    def clock_of(self, i):
+        return "all"
 
     def pass_hours(self, n):
         self.clocks.set("all", self.clocks.off["all"] + n * 3600)
@@ -172,8 +170,7 @@ def surviving(t, c):
             pack.write_bytes(pack.read_bytes().replace(sample, bytes(64)))
         c.start(extra=["--scrub-period", "1"])
         wait_until(lambda: all(c.repair(i)["healed"] for i in c.nodes()), 60, "each node repairs its block")
-        c.stop()
-        c.start()
+        c.restart()
     with t.claim("it outlives the loss of each disk in turn, and a change of the ring"):
         for i in c.nodes():
             c.kill9(i)
@@ -198,7 +195,7 @@ def erasing(t, c):
         return wire.checksum(value) in send(i, "READ", key)  # the response has the record, with the value's checksum
 
     with t.claim("a node that has erased a deleted snapshot does not store its keys again"):
-        ring = int(status(c, 1)["ring"]["fingerprint"], 16)
+        ring = c.fingerprint(1)
         store(c, {"key": b"first value"})
         for name in "deleted", "kept":
             run(c, "snapshot", "create", name)
@@ -243,8 +240,7 @@ def overdue(t, c):
         c.kill9(3)
         c.pass_hours(3)
         wait_until(lambda: c.metric(1, "kvfs_snapshot_overdue_seconds") > 3600, 20, "the metric rises")
-        problems = json.loads(kvctl(c, "--json", "status", code=3).stdout)["problems"]
-        assert "snapshot_overdue" in [p["kind"] for p in problems]
+        assert "snapshot_overdue" in problems(c, code=3)
 
 
 def full_disk(t, c):
@@ -256,7 +252,7 @@ def full_disk(t, c):
         assert "space" in refusal(c, "snapshot", "create", "late")
         eq(names(c), ["early"])
         soon(lambda: n_snapshot_keys(c), 0, 60)
-        problem, = json.loads(kvctl(c, "--json", "status", code=5).stdout)["problems"]
+        problem, = run(c, "status", code=5)["problems"]
         assert "snapshots hold" in problem["cause"], problem
         run(c, "snapshot", "delete", "early")
 
@@ -322,8 +318,8 @@ def disputed_homes(t, c):
 
 def unknown_format(t, c):
     with t.claim("a gateway that has not heard from the nodes does not deny that there are snapshots"):
-        with Gateway(c.config_path, BASE + 5, c.config_path.with_name("gateway.log")) as gateway:
-            wait_until(lambda: "listening" in gateway.log_path.read_text(), 60, "the gateway listens")
+        with c.gateway() as gateway:
+            gateway.wait_logged("listening")
             eq([gateway.http("GET", path).status for path in ("/snapshots", "/kv/key?snapshot=one")], [503, 503])
 
 
@@ -335,9 +331,9 @@ with Claims() as claims:
         erasing(claims, cluster)
         cluster.stop()
         unknown_format(claims, cluster)
-    with ClockCluster(base_port=BASE, store="memory") as cluster:
+    with OneClock(base_port=BASE, store="memory") as cluster:
         scheduling(claims, cluster)
-    with ClockCluster(base_port=BASE, store="memory", rf=1) as cluster:
+    with OneClock(base_port=BASE, store="memory", rf=1) as cluster:
         overdue(claims, cluster)
     with TokenCluster(n=1, rf=1, base_port=BASE, store="memory") as cluster:
         tokens(claims, cluster)

@@ -84,7 +84,7 @@ def uploads(t, c):
             size += n
             eq(c.http("GET", "/kv/grows", node=2).body, VALUE[:size])
     with t.claim("a length above max_value_size gets 413, and one above the stores' capacity 507, before any body"):
-        wait_until(lambda: all(n.get("disk_total") for n in c.http("GET", "/status").json()["nodes"]), 30, "probes")
+        wait_until(lambda: all(n.get("disk_total") for n in c.status()["nodes"]), 30, "probes")
         for length, status, word in (((1 << 40) + 1, 413, str(1 << 40)), (1 << 40, 507, "capacity")):
             response = c.http("PUT", "/kv/huge", headers={"Content-Length": str(length)})
             eq(response.status, status)
@@ -93,7 +93,7 @@ def uploads(t, c):
         c.kill9(2, 3)
         response = c.http("PUT", "/kv/file", VALUE, timeout=60)
         eq((response.status, response.json()["detail"].split(":")[0]), (503, "nothing was stored"))
-        wait_until(lambda: c.metric(1, "kvfs_memory_bytes") == 0, 30, "no memory is held")
+        c.wait_metric(1, "kvfs_memory_bytes", 0, 30)
 
 
 with Claims() as t:

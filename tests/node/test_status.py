@@ -1,19 +1,18 @@
 """test_status.py - what /status, /status/{id}, /ring and /metrics report, and the page's static files."""
-import json
 import os
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvctl import kvctl  # noqa: E402
-from kvtest import ROOT, Claims, Cluster, Gateway, eq, soon  # noqa: E402
+from kvctl import kvctl, run  # noqa: E402
+from kvtest import ROOT, Claims, Cluster, eq, soon  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
 
 
 def key_counts(i):
-    status = c.http("GET", "/status", node=i).json()
+    status = c.status(i)
     return status.get("live_keys"), status.get("tombstones")
 
 
@@ -42,7 +41,7 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
             for i in c.nodes():
                 soon(lambda: key_counts(i), counts)
                 eq((c.metric(i, "kvfs_live_keys"), c.metric(i, "kvfs_tombstones")), counts)
-        soon(lambda: sum(c.http("GET", "/status").json()["requests"]["kv"]["buckets"]), 400)
+        soon(lambda: sum(c.status()["requests"]["kv"]["buckets"]), 400)
 
     with t.claim("the counts stay exact after a key is revived and overwritten, and after a restart"):
         eq([c.http("PUT", "/kv/k0", b"v").status for _ in range(2)], [201, 200])
@@ -56,11 +55,11 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
                  "flush", "journals",
                  "links", "marks", "memory", "moves", "quotas", "reap", "redate", "repair", "schedule", "scrub",
                  "snapshots", "store-watch", "sweep", "task-times", "turns"]
-        eq(sorted(task["name"] for task in c.http("GET", "/status").json()["tasks"]), names)
+        eq(sorted(task["name"] for task in c.status()["tasks"]), names)
         eq(c.http("PUT", "/kv/brief?ttl=1", b"v").status, 201)
         soon(lambda: sum(task("expire", f"/status/node-{i}")["done"] for i in c.nodes()), 1)
         soon(lambda: task("expire")["state"], "idle")
-        for node in json.loads(kvctl(c, "--json", "status").stdout)["nodes"]:
+        for node in run(c, "status")["nodes"]:
             eq(sorted(task["name"] for task in node["tasks"]), names)
         eq(sorted(words[0] for words in task_lines("--tasks") if words[1:2] == ["node-2"]), names)
         assert ["cleanup", "node-2", "idle", "0", "keys", "-"] in task_lines("--tasks")
@@ -69,7 +68,7 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
     with t.claim("kvctl and the metrics show the age of the last full scrub"):
         c.wait("scrub")
         assert "completed a pass" in kvctl(c, "status").stdout.decode()
-        age_s = json.loads(kvctl(c, "--json", "status").stdout)["nodes"][0]["scrub_age_s"]
+        age_s = run(c, "status")["nodes"][0]["scrub_age_s"]
         assert age_s <= c.metric(1, "kvfs_scrub_age_seconds") < c.metric(1, "kvfs_scrub_period_seconds")
 
     with t.claim("a failing task says why, and its last error stays after it has recovered"):
@@ -83,16 +82,16 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
         failed = task("credentials")
         line = f"credentials node-1 idle 0 reloads {failed['last_error_at']} {failed['last_error']}"
         soon(lambda: line.split() in task_lines(), True)
-        shown = json.loads(kvctl(c, "--json", "status").stdout)["nodes"][0]["tasks"]
+        shown = run(c, "status")["nodes"][0]["tasks"]
         eq([task["last_error"] for task in shown if task["name"] == "credentials"], [failed["last_error"]])
 
     with t.claim("the ring's samples match each node's share"):
         samples = c.http("GET", "/ring").json()["samples"]
-        for index, share in enumerate(c.http("GET", "/status").json()["ring"]["share"].values()):
+        for index, share in enumerate(c.status()["ring"]["share"].values()):
             assert abs(samples.count(index) / len(samples) - share) < 0.03, (index, share)
 
     with t.claim("nodes and gateways relay the status of every node"):
-        with Gateway(c.config_path, BASE + 5, c.dir / "gateway.log") as gateway:
+        with c.gateway() as gateway:
             for origin in c, gateway.wait_ready():
                 for i in c.nodes():
                     eq(origin.http("GET", f"/status/node%2D{i}").json()["node"], f"node-{i}")
@@ -114,4 +113,4 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
         eq([c.metric(i, "kvfs_recovering") for i in (1, 3)], [0, 1])
         eq([c.http("GET", "/kv/k0").status, c.http("PUT", "/kv/k0", b"v").status], [503, 503])
         eq(c.metric(1, "kvfs_quorum_failures_total"), 2)
-        soon(lambda: c.http("GET", "/status").json()["requests"]["kv"]["errors"], 2)
+        soon(lambda: c.status()["requests"]["kv"]["errors"], 2)

@@ -1,6 +1,4 @@
 """test_store_health.py - a node names the cause when its disk hangs or its files belong to someone else."""
-import contextlib
-import json
 import os
 import shutil
 import subprocess
@@ -8,7 +6,7 @@ import subprocess
 import pytest
 
 from clusters.disks import ShimCluster
-from kvctl import kvctl
+from kvctl import create_token, run
 from kvtest import KVNODE, Cluster, wait_until
 from clusters.secured import SecuredCluster
 
@@ -28,14 +26,8 @@ class UserCluster(Cluster):
         return ["setpriv", f"--reuid={self.uid}", shutil.copy(KVNODE, self.dir), *super().command(i, extra)[1:]]
 
 
-def health(cluster, node):
-    with contextlib.suppress(OSError):
-        return cluster.http("GET", "/health", node=node, timeout=1).body.decode()
-    return ""
-
-
 def unhealthy(cluster, code):
-    problems = json.loads(kvctl(cluster, "--json", "status", code=code).stdout)["problems"]
+    problems = run(cluster, "status", code=code)["problems"]
     return {p["node"]: p["cause"] for p in problems if p["kind"] == "unhealthy"}
 
 
@@ -48,7 +40,7 @@ def test_a_hung_disk_is_named_while_it_blocks_the_servers_threads(make_cluster, 
     def reports_under_load():
         for node in 1, 2:
             assert cluster.http("PUT", f"/kv/{os.urandom(8).hex()}", b"v", node=node).status == 201
-        return "disk or store hangs" in health(cluster, 3)
+        return "disk or store hangs" in cluster.health(3, timeout=1).text
 
     wait_until(reports_under_load, 40, "/health names the disk", interval_s=0.1)
     assert all(reports_under_load() for _ in range(20))
@@ -64,9 +56,9 @@ def test_a_node_with_a_hung_disk_follows_changes_of_tokens(make_cluster):
     cluster = make_cluster(SecuredShimCluster)
     cluster.start()
     cluster.fault(3, "sync db/ -1\nwrite db/ -1\n")
-    wait_until(lambda: "disk or store hangs" in health(cluster, 3), 40, "/health names the disk")
+    cluster.wait_health(3, 503, "disk or store hangs")
     for name in "first", "second":  # the node cannot finish saving the first
-        token = kvctl(cluster, "token", "create", name).stdout.decode().strip()
+        token = create_token(cluster, name)
         assert cluster.http("GET", "/status", node=3, token=token, timeout=5).status == 200
     assert "disk or store hangs" in unhealthy(cluster, 5)["node-3"]
     cluster.no_fault(3)
@@ -82,7 +74,7 @@ def test_files_from_a_run_as_root_are_named_until_they_change_owner(make_cluster
         cluster.stop()
     cluster.uid = NOBODY
     cluster.start(wait=False)
-    wait_until(lambda: "belongs to uid 0" in health(cluster, 1), 30, "/health names the owner")
+    cluster.wait_health(1, 503, "belongs to uid 0")
     assert f"chown -R {NOBODY}" in unhealthy(cluster, 3)["node-1"]
     subprocess.run(["chown", "-R", str(NOBODY), cluster.data_dir(1)], check=True)
     cluster.wait("started", nodes=[1])

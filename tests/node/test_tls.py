@@ -42,11 +42,6 @@ def is_asleep(pid):
     return all(t.read_text().rsplit(") ", 1)[1][0] != "R" for t in pathlib.Path(f"/proc/{pid}/task").glob("*/stat"))
 
 
-def answer_of(c, node):
-    with contextlib.suppress(ConnectionError):
-        return c.http("GET", "/health", node=node)
-
-
 def round_trips(c):
     for size in 0, 1, 8192, 8193, 16384, 65000, 70000, 20 << 20:
         value = os.urandom(size)
@@ -107,7 +102,7 @@ with Claims() as t, SecuredCluster(3, PORT, store="memory", hosts={3: "127.0.0.1
     with t.claim("a gateway serves with a certificate of its own"):
         kvctl(c, "cert", "gateway", "localhost")
         with Gateway(c.config_path, c.port(4), c.dir / "gateway.log"):
-            wait_until(lambda: answer_of(c, 4), 30, "the gateway answers")
+            wait_until(lambda: c.health(4).status, 30, "the gateway answers")
             eq(c.http("GET", "/kv/half", node=4).body, bytes(1000))
 
     with t.claim("a node with --listen verifies itself under its advertised name"):
@@ -118,7 +113,7 @@ with Claims() as t, SecuredCluster(3, PORT, store="memory", hosts={3: "127.0.0.1
         closed.bind(("127.0.0.1", 0))
         with SecuredCluster(1, PORT + 20, store=f"redis://127.0.0.1:{closed.getsockname()[1]}/0", start=False) as one:
             one.start(wait=False)
-            assert b"waits for its store" in wait_until(lambda: answer_of(one, 1), 30, "it answers").body
+            assert "waits for its store" in one.wait_health(1, 503)
 
     with t.claim("an idle connection that makes room for others gets an encrypted 503"):
         with SecuredCluster(1, PORT + 20, store="memory", start=False) as one:

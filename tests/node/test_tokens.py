@@ -6,8 +6,8 @@ import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Gateway, Threads, connect, eq, meanwhile, need_root, soon  # noqa: E402
+from kvctl import kvctl, run  # noqa: E402
+from kvtest import Claims, Threads, connect, eq, meanwhile, need_root, soon  # noqa: E402
 from ports import free_ports
 from clusters.tokens import TokenCluster, bearer, new_token  # noqa: E402
 
@@ -58,7 +58,7 @@ with Claims() as t, TokenCluster(base_port=BASE) as c:
         c.config_path.write_text(json.dumps({k: v for k, v in c.config.items() if k != "auth"}))
         c.start()
         roll("nobody", allow_anonymous=True)
-        eq(c.http("GET", "/status").json()["auth"], "optional")
+        eq(c.status()["auth"], "optional")
         assert c.metric(1, "kvfs_anonymous_requests_total") > 0
         c.create("app")
         roll("app")
@@ -73,7 +73,7 @@ with Claims() as t, TokenCluster(base_port=BASE) as c:
 
     with t.claim("tokens that are created at the same time are all listed"):
         Threads(3, lambda i: kvctl(c, "token", "create", f"t{i}")).join()
-        listed = json.loads(kvctl(c, "--json", "token", "list").stdout)["tokens"]
+        listed = run(c, "token", "list")["tokens"]
         eq([row["name"] for row in listed], ["admin", "app", "t0", "t1", "t2", "team"])
 
     with t.claim("kvctl explains what it refuses"):
@@ -136,7 +136,7 @@ with Claims() as t, TokenCluster(base_port=BASE) as c:
     with t.claim("without a quorum, a restarted node goes by its saved table and a new gateway admits nobody"):
         c.kill9()
         c.start(1)
-        with Gateway(c.config_path, BASE + 9, c.dir / "gateway.log") as gateway:
+        with c.gateway() as gateway:
             eq(c.call("app", "GET", "/kv/kept?read=one").body, b"value")
             eq(statuses("admin"), {401})
             eq(gateway.wait_ready().http("GET", "/kv/kept?read=one", headers=bearer(c.tokens["admin"])).status, 503)

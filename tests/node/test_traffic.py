@@ -5,7 +5,7 @@ import re
 import pytest
 
 from clusters.kvredis import RedisCluster
-from kvtest import Gateway, soon
+from kvtest import soon
 
 KIB = 1 << 10
 VALUE = random.Random(1).randbytes(3000 * KIB)
@@ -15,7 +15,7 @@ VALUE = random.Random(1).randbytes(3000 * KIB)
 def gateway(cluster):
     assert cluster.http("PUT", "/kv/large", VALUE).status == 201
     cluster.wait_same(["large"], 30, "all replicas have the value")
-    with Gateway(cluster.config_path, cluster.port(9), cluster.dir / "gateway.log") as g:
+    with cluster.gateway() as g:
         g.wait_ready()
         soon(lambda: all("store" in node for node in g.nodes().values()), True)  # it knows their releases
         yield g

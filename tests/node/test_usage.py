@@ -1,12 +1,11 @@
 """test_usage.py - kvctl du and the counters of quotas equal a listing, whatever happens to nodes and ring."""
-import json
 import pathlib
 import random
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import join, owners, refusal, run  # noqa: E402
-from kvctl import kvctl  # noqa: E402
+from clusters.elastic import join, owners, refusal  # noqa: E402
+from kvctl import kvctl, run  # noqa: E402
 from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, eq, soon  # noqa: E402
 from features.quotas import by_prefix, du, set_quota, total, use  # noqa: E402
@@ -66,7 +65,7 @@ def commands(t, c):
     with t.claim("du lists the largest directory first, and says what it leaves out"):
         found = du(c, "a", "--depth", "9")
         eq(list(found.items()), [(prefix, total(sizes, prefix)) for prefix in ("a/", "a/in/", "a/in/deep/")])
-        short = json.loads(kvctl(c, "--json", "du", "--limit", "1").stdout)
+        short = run(c, "du", "--limit", "1")
         eq(([row["prefix"] for row in short["directories"]], short["more"]), (["a/"], True))
         assert "no file or directory" in refusal(c, "du", "nothing")
 
@@ -94,8 +93,7 @@ with Claims() as t, RedisCluster(n=4, on=[1], fsync="never", config={"hash": "fn
         c.start(3)
         set_quota(c, "a", "--bytes", "1G")
     with t.claim("they survive a restart of all nodes"):
-        c.stop()
-        c.start()
+        c.restart()
         check_counters(c)
     with t.claim("they survive a change of the ring"):
         run(c, "node", "add", *join(c, 5))

@@ -5,7 +5,6 @@ import http.client
 import json
 import os
 import resource
-import signal
 import socket
 import subprocess
 import sys
@@ -13,7 +12,7 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import KVNODE, Claims, Cluster, Threads, connect, eq, request, unavailable, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Threads, connect, eq, request, unavailable, wait_until  # noqa: E402
 from ports import free_ports
 
 BASE = free_ports()
@@ -78,11 +77,6 @@ def version(answer):
 
 def number(position):
     return int(position.split("-")[1], 16)
-
-
-def metric(c, name, node=1):
-    text = c.http("GET", "/metrics", node=node).body.decode()
-    return float(text.split(f"\n{name} ")[1].split("\n")[0])
 
 
 # --- one cluster ----------------------------------------------------------------------------------
@@ -220,9 +214,9 @@ def one_by_one(t, c):
 
 def crowd(t, c):
     with t.claim(f"{MANY} watchers all get every change, and are forgotten when they leave"), contextlib.ExitStack() as stack:
-        wait_until(lambda: metric(c, "kvfs_watchers") == 0, LIMIT_S, "earlier watchers have left")
+        c.wait_metric(1, "kvfs_watchers", 0, LIMIT_S)
         watches = [stack.enter_context(Watch(c.port(1), "?prefix=crowd/")) for _ in range(MANY)]
-        eq(metric(c, "kvfs_watchers"), MANY)
+        eq(c.metric(1, "kvfs_watchers"), MANY)
         conn = connect(c.port(2))
         for i in range(20):
             eq(c.http("PUT", f"/kv/crowd/{i}", b"x", node=2, conn=conn).status, 201)
@@ -230,7 +224,7 @@ def crowd(t, c):
         for w in watches:
             eq([line["key"] for line in w.changes(20)], [f"crowd/{i}" for i in range(20)])
         stack.close()
-        wait_until(lambda: metric(c, "kvfs_watchers") == 0, LIMIT_S, "the node notices that they left")
+        c.wait_metric(1, "kvfs_watchers", 0, LIMIT_S)
 
     with t.claim("only a quarter of the connections may watch: the next one gets 503, other requests still work"), \
             contextlib.ExitStack() as stack:
@@ -240,7 +234,7 @@ def crowd(t, c):
         eq((a.status, "Retry-After" in a.headers), (503, True))
         eq(c.http("PUT", "/kv/crowd", b"x").status, 201)
         stack.close()
-        wait_until(lambda: metric(c, "kvfs_watchers") == 0, LIMIT_S, "they have left")
+        c.wait_metric(1, "kvfs_watchers", 0, LIMIT_S)
 
     with t.claim("a mount's stream takes the place of the newest watcher, but never of another mount's"), \
             contextlib.ExitStack() as stack:
@@ -252,9 +246,9 @@ def crowd(t, c):
         eq(watches[0].changes(1)[0]["key"], "crowd")
         stack.enter_context(Watch(c.port(1), headers="Kvfs-Mount: 1\r\n"))
         eq(request(c.port(1), "GET", "/watch", headers={"Kvfs-Mount": "1"}).status, 503)
-        eq(metric(c, "kvfs_watchers"), WATCHERS_MAX)
+        eq(c.metric(1, "kvfs_watchers"), WATCHERS_MAX)
         stack.close()
-        wait_until(lambda: metric(c, "kvfs_watchers") == 0, LIMIT_S, "they have left")
+        c.wait_metric(1, "kvfs_watchers", 0, LIMIT_S)
 
 
 def away(t, c):
@@ -291,20 +285,9 @@ def ends(t, c):
             v = version(c.http("PUT", "/kv/restarted", b"x", node=2))
             eq(w.changes(1)[0]["version"] >= v, True)  # higher if node-1 missed the write and was repaired
 
-    with t.claim("a gateway answers /watch with 404, because it stores nothing"):
-        p = subprocess.Popen([KVNODE, "--config", str(c.config_path), "--gateway", f"127.0.0.1:{BASE + 9}"],
-                             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        try:
-            def answers():
-                with contextlib.suppress(OSError):
-                    return request(BASE + 9, "GET", "/watch")
-                return None
-
-            a = wait_until(answers, LIMIT_S, "the gateway answers")
-            eq((a.status, b"a gateway stores nothing" in a.body), (404, True))
-        finally:
-            p.send_signal(signal.SIGTERM)
-            p.wait()
+    with t.claim("a gateway answers /watch with 404, because it stores nothing"), c.gateway() as gateway:
+        a = gateway.wait_ready().http("GET", "/watch")
+        eq((a.status, b"a gateway stores nothing" in a.body), (404, True))
 
 
 # --- one node, many long keys ---------------------------------------------------------------------

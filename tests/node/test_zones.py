@@ -1,11 +1,9 @@
 """kvctl says which zones can be lost."""
-import json
 import re
 
 import pytest
 
-from clusters.elastic import run
-from kvctl import kvctl
+from kvctl import kvctl, run
 from kvtest import soon
 
 
@@ -34,7 +32,7 @@ def test_init(tmp_path, zones, copies, can, cannot):
     nodes = [f"n{i}=host{i}:1" + (f",zone={zone}" if zone != "-" else "") for i, zone in enumerate(zones)]
     options = ["--replication-factor", str(copies), *nodes]
     assert said(kvctl(None, "init", tmp_path / "text", *options)) == (can, cannot)
-    document = json.loads(kvctl(None, "--json", "init", tmp_path / "json", *options).stdout)
+    document = run(None, "init", tmp_path / "json", *options)
     assert losable(document) == can if can + cannot else "zones" not in document
 
 

@@ -1,13 +1,12 @@
 """test_browsers.py - CORS rules and POST forms, by hand and from a page of another origin in Chromium."""
 import contextlib
-import http.server
 import json
 import os
 import pathlib
 import sys
-import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from clusters.stand_ins import BlankPage, serving
 from host.browser import chromium  # noqa: E402
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, eq, soon  # noqa: E402
@@ -168,24 +167,11 @@ def forms(t, c, s3):
         fails(s3.get("web/up/no"), 404, "NoSuchKey")
 
 
-class EmptyPage(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        self.send_response(200)
-        self.send_header("Content-Type", "text/html; charset=utf-8")
-        self.end_headers()
-        self.wfile.write(b"<!DOCTYPE html><title>app</title><body>")
-
-    def log_message(self, *_):
-        pass
-
-
 @contextlib.contextmanager
 def page_of_another_origin():
-    with http.server.ThreadingHTTPServer(("127.0.0.1", PAGE_PORT), EmptyPage) as server, chromium(DRIVER_PORT) as page:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+    with serving(PAGE_PORT, BlankPage), chromium(DRIVER_PORT) as page:
         page.open(PAGE)
         yield page
-        server.shutdown()
 
 
 FETCH = """fetch(arguments[0], arguments[1]).then(async r => [r.status, r.headers.get("ETag"), await r.text()],

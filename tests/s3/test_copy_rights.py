@@ -10,8 +10,8 @@ import pytest
 
 from clusters.s3 import MIB, Client, OpenS3, SecuredS3, texts
 from host.users import ALICE, BOB, ROOT, acting_as, failure
-from kvctl import kvctl
-from kvtest import Gateway, need_fuse, soon
+from kvctl import create_token
+from kvtest import need_fuse, soon
 
 pytestmark = pytest.mark.root
 ACCESS, DEFAULT = "system.posix_acl_access", "system.posix_acl_default"
@@ -49,8 +49,7 @@ def copy(request, cluster):
     with contextlib.ExitStack() as stack:
         server, s3 = cluster, cluster.s3()
         if gateway:
-            server = stack.enter_context(Gateway(cluster.config_path, cluster.port(9), cluster.dir / "gateway.log",
-                                                 ["--s3", f"localhost:{cluster.s3_port(9)}"])).wait_ready()
+            server = stack.enter_context(cluster.gateway("--s3", f"localhost:{cluster.s3_port(9)}")).wait_ready()
             s3 = Client(cluster.s3_port(9), "any", "any secret")
 
         def run(source, target):
@@ -221,7 +220,7 @@ def test_a_token_cannot_open_a_copy_by_being_unable_to_read_the_directories(make
     cluster = make_cluster(SecuredS3, n=1, rf=1)
     top = cluster.mount().path
     file(directory(directory(top / "home", 0o755) / "app-private", 0o700) / "f", 0o640)
-    token = kvctl(cluster, "token", "create", "kv", "--key-prefix", "home/app").stdout.decode().strip()
+    token = create_token(cluster, "kv", "--key-prefix", "home/app")
     s3 = cluster.s3(cluster.credentials("s3", "--key-prefix", "home/app"))
     assert cluster.http("POST", "/kv/home/app-kv/f?copy_from=home/app-private/f", token=token).status == 201
     texts(s3.copy("home/app-private/f", "home/app-s3/f"), "ETag")

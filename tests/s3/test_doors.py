@@ -10,7 +10,7 @@ import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Gateway, eq, need_fuse, need_root, request, soon, together  # noqa: E402
+from kvtest import Claims, eq, need_fuse, need_root, request, soon, together  # noqa: E402
 from clusters.s3 import OpenS3, fails, md5_etag, texts  # noqa: E402
 from features.writebehind import barrier  # noqa: E402
 
@@ -112,7 +112,7 @@ def linux_rules(t, c, s3, box):
 
     with t.claim("a gateway that has just stored a key in a directory honours its new default ACL at once"):
         need_root()
-        with Gateway(c.config_path, c.port(9), c.dir / "gateway.log") as gateway:
+        with c.gateway() as gateway:
             gateway.wait_ready()
             for i in range(3):
                 make_directory(c, box / f"fresh-{i}", 0o755)

@@ -13,7 +13,7 @@ from clusters.s3 import Client, OpenS3, fails
 from clusters.tokens import TokenCluster, bearer
 from failures.tripwire import RECORD_MAGIC, Tripwire
 from features import wire
-from kvtest import Gateway, Mount, need_fuse, soon
+from kvtest import Mount, need_fuse, soon
 
 pytestmark = pytest.mark.root
 OLD, NEW = "www/old", "www/new"
@@ -60,8 +60,7 @@ def amid_move(request, cluster):
 @pytest.fixture
 def gateway(cluster):
     """It stores no marker, so it learns of a move only by asking."""
-    options = ["--s3", f"localhost:{cluster.port(19)}", *cluster.args]
-    with Gateway(cluster.config_path, cluster.port(9), cluster.dir / "gateway.log", options) as made:
+    with cluster.gateway("--s3", f"localhost:{cluster.port(19)}", *cluster.args) as made:
         made.s3 = lambda: Client(cluster.port(19), "any", "any secret")
         yield made.wait_ready()
 

@@ -7,6 +7,7 @@ import sys
 import zlib
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from clusters.keys import list_keys
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, eq, soon, together  # noqa: E402
 from clusters.s3 import MIB, OpenS3, b64, crc32, fails, md5_etag, texts  # noqa: E402
@@ -30,7 +31,7 @@ def stored_bytes(c):
 
 
 def live_keys(c):
-    return sum(c.http("GET", "/status", node=i).json()["live_keys"] for i in c.procs)
+    return sum(c.status(i)["live_keys"] for i in c.procs)
 
 
 def used_bytes(c):
@@ -48,7 +49,7 @@ def uploads(t, c, s3):
         page = s3.get("big/o", uploadId=upload, max_parts=1, part_number_marker=1)
         eq([texts(page, name) for name in ("Part/PartNumber", "Part/Size", "IsTruncated", "NextPartNumberMarker")],
            [["7"], [str(5 * MIB)], ["true"], ["7"]])
-        eq((s3.keys("big"), [key["key"] for key in c.http("GET", "/kv").json()["keys"]]), ([], ["big/"]))
+        eq((s3.keys("big"), list_keys(c)), ([], ["big/"]))
         assert len(kvctl(c, "backup", "-").stdout) < MIB
 
     with t.claim("a wrong list of parts is refused, and leaves the upload as it is"):
@@ -160,8 +161,7 @@ def uploads(t, c, s3):
         soon(lambda: used_bytes(c), before)
 
     with t.claim("an abandoned upload expires with its parts"):
-        c.stop(5)
-        c.start(5, extra=["--s3-upload-ttl", "3"])  # any speed: an upload that expires too soon is repeated
+        c.restart(5, extra=["--s3-upload-ttl", "3"])  # any speed: an upload that expires too soon is repeated
         soon(lambda: s3.put("big/left", b"part", uploadId=c.s3(5).begin_upload("big/left"), partNumber=1).status, 200)
         soon(lambda: texts(s3.get("big", uploads=""), "Upload/Key"), [])
         soon(lambda: live_keys(c), 3 * 4)

@@ -5,7 +5,6 @@ import pathlib
 import re
 import socket
 import stat
-import subprocess
 import sys
 from urllib.parse import unquote_to_bytes
 
@@ -269,8 +268,7 @@ def hosts(t, c, s3):
         client.authority = f"{host}:{client.port}"
         return client
 
-    c.stop(1)
-    c.start(1, extra=["--open"])  # or it would refuse other names than its own
+    c.restart(1, extra=["--open"])  # or it would refuse other names than its own
     for bucket in "box", "logs", "spare":
         s3.store(bucket)
     s3.store("logs/today", b"precious")
@@ -298,8 +296,7 @@ def hosts(t, c, s3):
     with t.claim("with --s3-domain, both styles reach the same objects"):
         c.stop(3)
         for bad in "store.example:80", ".store.example", "a b":
-            done = subprocess.run(c.command(3, ["--s3-domain", bad]), capture_output=True, timeout=30, check=False)
-            assert done.returncode == 2 and b"must be a host name" in done.stderr, done
+            assert "must be a host name" in c.refused_start(3, "--s3-domain", bad, code=2)
         c.start(3, extra=["--s3-domain", "store.example"])
         dotted = at("My.Box.store.example", 3)
         dotted.store("")

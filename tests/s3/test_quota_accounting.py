@@ -108,8 +108,7 @@ def test_quota_list_warns_of_a_directory_that_is_gone(cluster, mount):
 
 def test_the_quota_task_fails_while_it_cannot_count(make_cluster):
     def state():
-        tasks = cluster.http("GET", "/status").json()["tasks"]
-        return next(task["state"] for task in tasks if task["name"] == "quotas")
+        return cluster.task(1, "quotas")["state"]
 
     cluster = make_cluster(n=2, rf=1)
     set_quota(cluster, "/", "--keys=9")

@@ -1,13 +1,12 @@
 """test_quotas.py - quotas stop a writer at every door, and nothing is lost or stuck at the limit."""
 import contextlib
 import errno
-import json
 import os
 import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvctl import kvctl  # noqa: E402
+from kvctl import kvctl, run  # noqa: E402
 from kvtest import Claims, eq, metric, need_fuse, soon  # noqa: E402
 from features.quotas import by_prefix, du, set_quota, use  # noqa: E402
 from clusters.s3 import MIB, Client, ServesS3, fails  # noqa: E402
@@ -195,7 +194,7 @@ def take_snapshots():
 
 
 def freed_mib():
-    listed = json.loads(kvctl(c, "--json", "snapshot", "list").stdout)["snapshots"]
+    listed = run(c, "snapshot", "list")["snapshots"]
     return {s["name"]: round(s.get("frees_bytes_estimate", 0) / MIB) for s in listed if s["prefix"] == "kept/"}
 
 
@@ -203,7 +202,7 @@ with Claims() as claims, Nodes(n=4, fsync="never") as c:
     need_fuse()
     c.start()
     c.create("inner", "--prefix", "team/dir/")
-    created = json.loads(kvctl(c, "--json", "token", "create", "s3", "--s3").stdout)
+    created = run(c, "token", "create", "s3", "--s3")
     s3 = Client(c.s3_port(2), created["access_key"], created["secret_key"])
     for bucket in "team", "other":
         s3.store(bucket)

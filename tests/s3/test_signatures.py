@@ -4,13 +4,12 @@ import email.utils
 import os
 import pathlib
 import re
-import subprocess
 import sys
 import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
-from kvtest import KVNODE, Claims, eq, wait_until  # noqa: E402
+from kvtest import Claims, eq  # noqa: E402
 from clusters.s3 import Client, SecuredS3, crc32, fails, texts  # noqa: E402
 
 
@@ -181,16 +180,11 @@ def scopes(t, c, s3):
 
 @contextlib.contextmanager
 def gateway(c):
-    command = [KVNODE, "--config", c.config_path, "--gateway", f"localhost:{c.port(9)}",
-               "--s3", f"localhost:{c.s3_port(9)}", "--s3-domain", "localhost",
-               "--tls-cert", c.dir / "node-1.pem", "--tls-key", c.dir / "node-1.key"]
-    with open(c.log_path(9), "wb") as log, subprocess.Popen(command, stderr=log) as process:
-        try:
-            wait_until(lambda: " listening " in c.log(9), 30, "the gateway listens")
-            yield
-        finally:
-            process.terminate()
-    eq(process.returncode, 0, c.log(9))
+    with c.gateway("--s3", f"localhost:{c.s3_port(9)}", "--s3-domain", "localhost",
+                   "--tls-cert", c.dir / "node-1.pem", "--tls-key", c.dir / "node-1.key") as started:
+        started.wait_logged(" listening ")
+        yield
+        eq(started.stop(), 0, started.log_path.read_text())
 
 
 with Claims() as claims, SecuredS3(fsync="never") as cluster:

@@ -15,9 +15,10 @@ import threading
 
 import pytest
 
+from clusters.keys import start_download
 from clusters.s3 import MIB, OpenS3, SecuredS3, fails, texts
 from host.cgroups import MemoryGroup
-from kvtest import unavailable_on_host, wait_until
+from kvtest import unavailable_on_host
 
 N_TRANSFERS = 32
 SIZE = 10 * MIB + 3
@@ -33,10 +34,6 @@ def value(i):
 def together(work, n=N_TRANSFERS):
     with concurrent.futures.ThreadPoolExecutor(n) as pool:
         list(pool.map(work, range(n)))
-
-
-def await_metric(cluster, name, expected, node=1):
-    wait_until(lambda: cluster.metric(node, name) == expected, HANG_S, f"{name} is {expected}")
 
 
 def begin(port, request, headers=""):
@@ -76,7 +73,7 @@ def limited_nodes(n, **arguments):
         cluster.s3().store("box")
         yield cluster
         for i, process in cluster.procs.items():
-            await_metric(cluster, "kvfs_memory_bytes", 0, i)
+            cluster.wait_metric(i, "kvfs_memory_bytes", 0, HANG_S)
             print(f"node-{i}", re.search(r"VmHWM.*", pathlib.Path(f"/proc/{process.pid}/status").read_text())[0])
 
 
@@ -186,14 +183,7 @@ def stalled_downloads(port, target, tls=None):
     """They fill the memory for transfers exactly: three with large buffers, and 32 lean ones."""
     with contextlib.ExitStack() as stack:
         for _ in range(3 + 32):
-            sock = stack.enter_context(socket.socket())
-            sock.settimeout(HANG_S)
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-            sock.connect(("127.0.0.1", port))
-            if tls:
-                sock = stack.enter_context(tls.wrap_socket(sock, server_hostname="localhost"))
-            sock.sendall(f"GET {target} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n\r\n".encode())
-            assert sock.recv(12) == b"HTTP/1.1 200"
+            assert start_download(stack, port, target, tls).recv(12) == b"HTTP/1.1 200"
         yield
 
 
@@ -206,7 +196,7 @@ def pool():
 def start_with_video(make_cluster, kind=OpenS3):
     cluster = make_cluster(kind, n=1, rf=1, args=STATED_SIZE)
     assert cluster.http("PUT", "/kv/box/video", value(0)).status == 201
-    await_metric(cluster, "kvfs_memory_bytes", 0)
+    cluster.wait_metric(1, "kvfs_memory_bytes", 0, HANG_S)
     return cluster
 
 
@@ -217,7 +207,7 @@ def start_large_requests(cluster, s3, pool):
                          bytes(value(0))),
              pool.submit(s3.delete_many, "box", [f"{i:0900}" for i in range(600)]),
              pool.submit(s3.copy, "box/video", "box/copy", {"x-amz-checksum-algorithm": "CRC32"})]
-    await_metric(cluster, "kvfs_memory_waiters", len(calls))
+    cluster.wait_metric(1, "kvfs_memory_waiters", len(calls), HANG_S)
     return calls
 
 
@@ -235,7 +225,7 @@ def test_large_requests_wait_for_stalled_clients_and_small_ones_do_not(make_clus
     assert [call.result().status for call in calls] == [200, 200, 204, 200, 200]
     answers = calls[0].result(), *(s3.get(f"box/{key}") for key in ("put", "form", "copy"))
     assert all(answer.body == bytes(value(0)) for answer in answers)
-    await_metric(cluster, "kvfs_memory_bytes", 0)
+    cluster.wait_metric(1, "kvfs_memory_bytes", 0, HANG_S)
 
 
 def test_a_stopping_node_answers_those_that_wait(make_cluster, pool):
@@ -243,7 +233,7 @@ def test_a_stopping_node_answers_those_that_wait(make_cluster, pool):
     with stalled_downloads(cluster.port(1), "/kv/box/video"):
         *calls, _copy = start_large_requests(cluster, cluster.s3(), pool)
         append = pool.submit(cluster.http, "POST", "/kv/log?append", value(0), timeout=HANG_S)
-        await_metric(cluster, "kvfs_memory_waiters", len(calls) + 2)
+        cluster.wait_metric(1, "kvfs_memory_waiters", len(calls) + 2, HANG_S)
         assert cluster.stop() == [0]
     assert (append.result().status, append.result().headers["Retry-After"]) == (503, "1")
     assert append.result().json()["detail"] == "nothing was stored: other transfers fill this node's memory"

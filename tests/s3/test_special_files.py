@@ -7,7 +7,7 @@ import pytest
 
 from clusters.costs import PausableCluster, costs_of
 from clusters.s3 import OpenS3, SecuredS3, fails, md5_etag
-from kvctl import kvctl
+from kvctl import create_token
 from kvtest import metric, need_fuse, soon
 
 VALUES = b"", b"releases/6", b'{"port":80}', b"port = 80\n", b"x" * 70_000
@@ -180,7 +180,7 @@ def test_a_token_that_cannot_read_the_symlink_cannot_hide_it(make_cluster):
     site.mkdir()
     (site / "current").symlink_to("secret")
     for name, prefix in ("wide", "site/"), ("narrow", "site/current/"), ("deep", "site/current/a/"):
-        token = kvctl(cluster, "token", "create", name, "--prefix", prefix).stdout.decode().strip()
+        token = create_token(cluster, name, "--prefix", prefix)
         s3 = cluster.s3(cluster.credentials(f"{name}-s3", "--prefix", prefix))
         for key in "site/current/a/new.html", "site/current/a/":
             assert "secret" not in refusal(put(cluster, key, b"new", token=token))

@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.disks import ShimCluster  # noqa: E402
-from kvtest import Answer, Claims, connect, eq, read_all, soon  # noqa: E402
+from kvtest import Answer, Claims, connect, eq, read_all  # noqa: E402
 from clusters.s3 import MIB, OpenS3, crc32, fails, list_of_parts, texts  # noqa: E402
 
 DECLARATION = b'<?xml version="1.0" encoding="UTF-8"?>'
@@ -76,7 +76,7 @@ def blanks(t, c, s3):
             eq(s3.call("DELETE", "box/aborted", uploadId=upload).status, 204)
             s3.store("box/aborted", b"newer")
         fails(pending.finish(), 200, "NoSuchUpload")
-        soon(lambda: c.metric(1, 'kvfs_http_in_flight{route="s3"}'), 0)
+        c.wait_metric(1, 'kvfs_http_in_flight{route="s3"}', 0, 30)
         eq(s3.get("box/aborted").body, b"newer")
 
     with t.claim("a slow copy does the same, and an error after the blanks is the body"):

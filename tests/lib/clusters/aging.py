@@ -1,5 +1,4 @@
 """aging.py - a node with TLS whose certificates a test lets grow old."""
-import json
 import os
 import ssl
 import subprocess
@@ -7,7 +6,7 @@ import time
 
 from clusters.clocks import WallClocks
 from clusters.secured import SecuredCluster
-from kvctl import kvctl
+from kvctl import run
 
 DAY_S = 86400
 EXPIRY = "kvfs_certificate_expiry_timestamp_seconds"
@@ -40,7 +39,7 @@ class AgingCluster(SecuredCluster):
 
     def renewal(self):
         """Returns how the certificate is renewed, and on which day the last one expires."""
-        node, = json.loads(kvctl(self, "--json", "status").stdout)["nodes"]
+        node, = run(self, "status")["nodes"]
         expires = self.metric(1, EXPIRY)
         assert node["certificate_expires"].startswith(time.strftime("%FT%T", time.gmtime(expires)))
         return node.get("certificate_renewal"), round((expires - time.time()) / DAY_S)

@@ -3,7 +3,7 @@ import os
 import pathlib
 import struct
 
-from kvtest import KVNODE
+from kvtest import KVNODE, Cluster
 
 WALL_CLOCK = pathlib.Path(KVNODE).resolve().parents[1] / "tests/libwall_clock.so"
 ERA_US = 1 << 53  # BALLOT_ERA_LEN
@@ -31,3 +31,17 @@ class WallClocks:
         finally:
             os.close(fd)
         self.off[name] = seconds
+
+
+class ClockedCluster(Cluster):
+    """Not started. Each node has the clock that clock_of() names in self.clocks."""
+
+    def __init__(self, **how):
+        super().__init__(**{**how, "start": False})
+        self.clocks = WallClocks(self.dir)
+
+    def clock_of(self, i):
+        return f"node-{i}"
+
+    def command(self, i, extra=()):
+        return self.clocks.prefix(self.clock_of(i)) + super().command(i, extra)

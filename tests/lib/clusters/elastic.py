@@ -1,11 +1,11 @@
 """elastic.py - changes the membership of any Cluster through kvctl, and checks where its keys are."""
 import contextlib
 import http.client
-import json
 import random
 
-from kvctl import kvctl
-from kvtest import START_LIMIT_S, eq, wait_until
+from clusters.keys import create_all, list_keys
+from kvctl import kvctl, run
+from kvtest import eq, wait_until
 
 CHANGE_LIMIT_S = 120
 
@@ -32,25 +32,23 @@ def status(c, i):
     return {}
 
 
+def wait_status(c, i, **fields):
+    """Waits until the node responds, with these fields in its /status."""
+    wait_until(lambda: (got := status(c, i)) and fields.items() <= got.items(), CHANGE_LIMIT_S,
+               f"node-{i} responds with {fields}")
+
+
 def join(c, *nodes):
     """Starts nodes with --join, and returns the operands that add them."""
     for i in nodes:
         c.start(i, wait=False, extra=["--join", address(c, i)])
     for i in nodes:
-        wait_until(lambda: status(c, i), START_LIMIT_S, f"node-{i} responds")
+        wait_status(c, i)
     return [f"node-{i}={address(c, i)}" for i in nodes]
-
-
-def run(c, *args):
-    return json.loads(kvctl(c, "--json", *args).stdout)
 
 
 def refusal(c, *args, code=1):
     return kvctl(c, *args, code=code).stderr.decode()
-
-
-def wait_phase(c, i, phase):
-    wait_until(lambda: status(c, i).get("phase") == phase, CHANGE_LIMIT_S, f"node-{i} is in the phase {phase}")
 
 
 @contextlib.contextmanager
@@ -67,8 +65,7 @@ def fill(c, node=1):
     """Stores small, large and deleted keys. Returns the values, None for a deleted key."""
     rng = random.Random(1)
     values = {f"{rng.getrandbits(32):08x}": rng.randbytes(size) for size in [0, 100, 5000, 300_000] * 12}
-    for key, value in values.items():
-        eq(c.http("PUT", f"/kv/{key}", value, node=node).status, 201)
+    create_all(c, values, node=node)
     for key in list(values)[:4]:
         eq(c.http("DELETE", f"/kv/{key}", node=node).status // 100, 2)
         values[key] = None
@@ -84,10 +81,10 @@ def check_placement(c, values):
     live = {key: owners(c, key) for key, value in values.items() if value is not None}
     for i in c.procs:
         own = [key for key in live if i in live[key]]
-        wait_until(lambda: status(c, i).get("live_keys") == len(own), CHANGE_LIMIT_S, f"node-{i} has {len(own)} keys")
+        wait_status(c, i, live_keys=len(own))
         for key in own:
             eq(c.replica(i, key)[2], values[key], f"{key} at node-{i}")
     for key, value in values.items():
         response = c.http("GET", f"/kv/{key}", node=min(c.procs))
         eq(None if response.status == 404 else response.body, value, key)
-    eq([entry["key"] for entry in c.http("GET", "/kv", node=min(c.procs)).json()["keys"]], sorted(live))
+    eq(list_keys(c, node=min(c.procs)), sorted(live))

@@ -12,7 +12,7 @@ import zlib
 from urllib.parse import quote
 from xml.etree import ElementTree
 
-from kvctl import kvctl
+from kvctl import run
 from kvtest import Claims, Cluster, connect, eq, request, unavailable
 from clusters.secured import SecuredCluster
 
@@ -50,7 +50,7 @@ class OpenS3(ServesS3, Cluster):
 
 class SecuredS3(ServesS3, SecuredCluster):
     def credentials(self, name, *options):
-        created = json.loads(kvctl(self, "--json", "token", "create", name, "--s3", *options).stdout)
+        created = run(self, "token", "create", name, "--s3", *options)
         return created["access_key"], created["secret_key"]
 
     def s3(self, credentials, node=1):

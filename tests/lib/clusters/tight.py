@@ -6,7 +6,6 @@ import shutil
 
 from clusters.disks import SmallDiskCluster
 from clusters.networked import NODES, NetworkedCluster
-from kvtest import wait_until
 
 MIB = 1 << 20
 DISK_MIB = 192
@@ -52,7 +51,7 @@ class TightCluster(SmallDiskCluster, NetworkedCluster):
     def check_recovery(self, i, values):
         """Starts a node whose disk is new."""
         self.start(i, wait=False)
-        wait_until(lambda: " recovered " in self.log(i).rsplit("--- start", 1)[-1], 60, f"node-{i} recovers")
+        self.wait_logged(i, " recovered ")
         assert "No space" not in self.log(i)
         assert self.packed(i) < 1.02 * max(self.packed(k) for k in self.nodes() if k != i)
         assert all(self.replica(i, key)[2] == value for key, value in values.items())

@@ -3,7 +3,7 @@ import hashlib
 import secrets
 
 from features import wire
-from kvctl import kvctl
+from kvctl import create_token
 from kvtest import Cluster
 
 
@@ -36,7 +36,7 @@ class TokenCluster(Cluster):
         self.file("next").rename(self.file(name))
 
     def create(self, name, *options):
-        self.save(name, kvctl(self, "token", "create", name, *options).stdout.decode().strip())
+        self.save(name, create_token(self, name, *options))
 
     def call(self, name, method, path, body=None, node=1):
         return self.http(method, path, body, bearer(self.tokens[name]), node)
