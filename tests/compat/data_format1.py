@@ -27,7 +27,7 @@ class MissedDeletes(dataset.DataSet):
         c.start()
         for i in c.nodes():
             dataset.check_keys(c, expected, i)
-        copies = c.wait_same(dataset.DELETED, 120, "all replicas agree")
+        copies = c.wait_repaired(dataset.DELETED)
         eq({status for status, _, _ in copies.values()}, {404}, "deleted keys")
         check_conditional_appends(c, expected)
 

@@ -64,7 +64,7 @@ class Links(dataset.DataSet):
             kvctl(c, "snapshot", "create", SNAPSHOT)
         self.delete_keys(c)
         eq(c.http("POST", f"/kv/{LINKED[1]}?append", b"after the snapshot").status, 200)
-        c.wait_same(dataset.describe_keys(c), 120, "all replicas agree")
+        c.wait_repaired(dataset.describe_keys(c))
         expected = dataset.describe(c)
         with c.old_mount("reader") as mount:
             expected.update(links=describe_links(mount), snapshot={"files": dataset.describe_files(snapshot_of(mount))},

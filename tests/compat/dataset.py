@@ -105,7 +105,7 @@ def populate(c):
     writer = c.old_mount("writer")
     write_files(writer)
     eq(writer.stop(), 0)  # stores the times of directories
-    c.wait_same(describe_keys(c), 120, "all replicas agree")
+    c.wait_repaired(describe_keys(c))
 
 
 def describe(c):

@@ -6,7 +6,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import owners
-from kvtest import Claims, Cluster, eq, soon
+from kvtest import Claims, Cluster, eq
 from mixed import formats, own_status, wait_cluster_id
 
 PORT = 27160
@@ -86,7 +86,7 @@ def mistaken_start(t):
                     c.wait_logged(i, "belongs to another cluster")
                 eq(g.http("GET", "/kv/k").body, value)
             eq(wait_cluster_id(c), cluster_id)
-            soon(lambda: [c.replica(i, "k")[2] for i in c.nodes()], [b"right"] * 3)
+            eq(c.wait_repaired(["k"])["k"][2], b"right")
 
 
 with Claims() as t:

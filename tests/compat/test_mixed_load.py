@@ -77,10 +77,10 @@ class Load:
             for mount in self.mount, *mounts:
                 assert self.path(file, mount).read_bytes() == data, file
 
-    def await_copies(self, cluster):
+    def check_copies(self, cluster):
         """Not for files with hard links, whose data may be under another key."""
         keys = {self.key(file).replace("+", "%2B"): data for file, data in self.files.items()}
-        assert {key: copy[2] for key, copy in cluster.wait_same(keys, 60, "the replicas agree").items()} == keys
+        assert {key: copy[2] for key, copy in cluster.wait_repaired(keys).items()} == keys
 
 
 @pytest.fixture
@@ -113,7 +113,7 @@ def test_a_replica_has_missed_changes(make_mixed, lagging):
     cluster = make_mixed(mixed.Mixed, [1, 2], n=3)
     mount = cluster.mount()
     load = Load(mount, "d")
-    load.await_copies(cluster)
+    load.check_copies(cluster)
     cluster.stop(lagging)
     load.append()
     cluster.start(lagging)
@@ -126,7 +126,7 @@ def test_a_replica_has_missed_changes(make_mixed, lagging):
     mount.wait_alive(2)
     load.append()
     load.move()
-    load.await_copies(cluster)
+    load.check_copies(cluster)
 
 
 class MixedSmallDisks(SmallDiskCluster, mixed.Mixed):
@@ -170,7 +170,7 @@ def test_a_token_for_one_directory(make_mixed):
     load = Load(cluster.mount("new", options), "d", "team/")
     load.move()
     load.append()
-    load.await_copies(cluster)
+    load.check_copies(cluster)
     load.run()
     load.check(cluster, cluster.old_mount("old", options))
 

@@ -71,7 +71,7 @@ def test_ranges_are_read_through_and_from_both_versions(make_cluster, release):
     c = make_cluster(mixed.Mixed, old_build=release.build())
     value = random.Random(1).randbytes(3 << 20)
     assert c.http("PUT", "/kv/large", value).status == 201
-    c.wait_same(["large"], 30, "all replicas have the value")
+    c.wait_repaired(["large"])
     for upgraded in c.nodes():
         c.upgrade_node(upgraded)
         for node, first in itertools.product(c.nodes(), (5, 70_000, (1 << 20) - 50, (3 << 20) - 100)):

@@ -593,25 +593,34 @@ class Cluster:
         a = self.http("GET", f"/replica/{key}", node=i)
         return a.status, a.headers["ETag"] if a.status == 200 else None, a.body if a.status == 200 else b""
 
+    def same_copy(self, key):
+        """Returns the copy that all nodes must have now, or else all lack."""
+        copies = [self.replica(i, key) for i in self.nodes()]
+        assert len(set(copies)) == 1 and copies[0][0] in (200, 404), f"{key}: {[(s, v, len(b)) for s, v, b in copies]}"
+        return copies[0]
+
+    def wait_repaired(self, keys):
+        """Returns the copies by key."""
+        self.wait("repaired")
+        return {key: self.same_copy(key) for key in keys}
+
     def wait_same(self, keys, limit_s, what):
-        """Waits until all nodes have the same copy of each key, or none has one. Returns the copies by key."""
-        found = {}
+        """Like wait_repaired(), but starts no repair, which could hide a missing write or add to a test's counts."""
+        found, differences = {}, []
 
         def same():
-            for key in keys:
-                if key not in found:
-                    copies = [self.replica(i, key) for i in self.nodes()]
-                    if copies.count(copies[0]) < self.n or copies[0][0] not in (200, 404):
-                        self.differing = key, copies
-                        return False
-                    found[key] = copies[0]
+            try:
+                for key in keys:
+                    found[key] = found.get(key) or self.same_copy(key)
+            except AssertionError as e:
+                differences.append(e)
+                return False
             return True
 
         try:
             wait_until(same, limit_s, what)
         except AssertionError as e:
-            key, copies = self.differing
-            raise AssertionError(f"{e}: {key}: {[(s, v, len(b)) for s, v, b in copies]}") from None
+            raise AssertionError(f"{e}: {differences[-1]}") from None
         return found
 
     def wipe(self, i):

@@ -202,7 +202,7 @@ with Claims() as t, TokenCluster(base_port=BASE, store="memory", args=[*PUBLIC, 
     c.tokens.update({"unknown": new_token(), "stored-hash": c.config["auth"]["admin_sha256"]})
     for key in ("team/a", "team2", "pub/a"):
         eq(c.call("revoked", "PUT", f"/kv/{key}", b"x").status // 100, 2)
-        soon(lambda: c.call("node", "GET", f"/replica/{key}").status, 200)
+    c.wait("repaired")
     kvctl(c, "token", "revoke", "revoked")
 
     with t.claim("a node's routes admit exactly the listed tokens"):

@@ -49,7 +49,8 @@ def test_each_state_shows_at_once_and_is_a_problem_only_if_enabled(cluster):
         shown = report(cluster, code=5)
         assert [problem["kind"] for problem in shown["problems"]] == [f"backup_{state}"]
         assert f"the backup of the cluster to /vault {words}" in status(cluster, code=5)
-        soon(lambda: report(cluster, code=5)["may_stop_any"], True)
+        cluster.wait("stoppable")
+        assert report(cluster, code=5)["may_stop_any"]
         assert cluster.http("GET", "/health").status == 200
         assert "No problems found." in status(cluster, "--ignore-backups")
         store(cluster, job(**fields, enabled=False))

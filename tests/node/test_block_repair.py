@@ -37,7 +37,7 @@ with Claims() as t, Cluster(3, args=["--block-lease", "5"]) as c:
         c.stop(3)
         assert c.http("POST", "/kv/k?append", b"tail").status < 300
         c.start(3)
-        copy = c.wait_same(["k"], 60, "node-3 catches up")["k"]
+        copy = c.wait_repaired(["k"])["k"]
         eq(copy[2], VALUE + b"tail")
         assert 0 < c.metric(3, "kvnode_block_bytes_stored_total") < 2 * BLOCK
 
@@ -45,9 +45,10 @@ with Claims() as t, Cluster(3, args=["--block-lease", "5"]) as c:
         c.stop()
         for i in c.nodes():
             corrupt(c, i, 40 * i)
-        c.start(extra=["--scrub-period", "1"])
+        c.start()
+        c.wait("scrub", "repaired")
         for i in c.nodes():
-            c.wait_logged(i, "healed")
+            assert "healed" in c.last_log(i)
             eq(c.metric(i, "kvnode_blocks_stored_total"), 1)
             eq(c.replica(i, "k"), copy)
 

@@ -2,10 +2,10 @@
 import pytest
 
 from clusters import elastic
+from clusters.keys import check_heals
 from clusters.tight import DISK_MIB, TightCluster, half_shrinking
 from features.compression import MIB, saved, text, wait_compressed
 from kvctl import kvctl
-from kvtest import wait_until
 
 pytestmark = pytest.mark.root
 
@@ -61,12 +61,5 @@ def test_damaged_blocks_are_replaced_by_compressed_ones(cluster):
     for path in cluster.packs(1):
         with open(path, "r+b") as pack:
             pack.write(bytes(min(path.stat().st_size, 100_000)))
-
-    def is_repaired():
-        try:
-            return cluster.replica(1, "file")[2] == value
-        except Exception:  # the node breaks off a response at the damage
-            return False
-
-    wait_until(is_repaired, 60, "node-1 is repaired")
+    check_heals(cluster, 1, "file", value)
     assert saved(cluster, 1) >= before

@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from clusters.keys import check_heals
 from clusters.s3 import OpenS3
 from features.compression import MIB, pack_bytes, packs, saved, text, wait_compressed
 from kvctl import kvctl
@@ -108,14 +109,7 @@ def test_damaged_packs_are_never_served_and_are_repaired(cluster):
             pack.write(b"damage")
     for i in cluster.nodes():
         assert cluster.http("GET", "/kv/text", node=i).body == text(SIZE)
-
-    def is_repaired():
-        try:
-            return cluster.replica(1, "text")[2] == text(SIZE)
-        except Exception:  # the node breaks off a response at the damage
-            return False
-
-    wait_until(is_repaired, 60, "node-1 is repaired")
+    check_heals(cluster, 1, "text", text(SIZE))
 
 
 def test_a_node_that_is_killed_while_it_compresses_loses_nothing(make_cluster):

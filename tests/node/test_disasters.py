@@ -120,8 +120,7 @@ class Site(SecuredCluster):
         eq(self.http("PUT", "/kv/k", value).status // 100, 2)
 
     def expect(self, value):
-        self.wait("started")
-        soon(lambda: [self.replica(i, "k")[2] for i in self.nodes()], [value] * self.n)
+        eq(self.wait_repaired(["k"])["k"][2], value)
         kvctl(self, "status")
 
     def snapshot(self, i):

@@ -48,7 +48,7 @@ def damage_under_a_running_node(t):
         keys = [f"key-{i}" for i in range(200)]
         for i, key in enumerate(keys):
             assert c.http("PUT", f"/kv/{key}", value_of(i)).status == 201
-        c.wait_same(keys, 30, "all replicas have them")
+        c.wait_repaired(keys)
         eq(c.stop(2), [0])
         c.start(2)  # moves the contents of its log into tables
         eq(c.stop(2), [0])  # so that it will read them from the disk
@@ -87,8 +87,7 @@ def damage_under_a_running_node(t):
         with t.claim("afterwards every node returns the right value of every key"):
             for i, key in enumerate(keys):
                 for node in c.nodes():
-                    a = wait_until(lambda k=key, n=node: (a := c.http("GET", f"/kv/{k}", node=n)).status != 503 and a,
-                                   20, "an answer")
+                    a = c.http("GET", f"/kv/{key}", node=node)
                     eq((a.status, a.body), (200, value_of(i)), key)
         with t.claim("damaged again soon after, the node stops with a reason instead of keeping a second damaged store"):
             eq(c.stop(2), [0])
@@ -296,7 +295,7 @@ def database_away(t):
     """The database of a node is missing at a start: it was moved away for a repair, or its disk is not mounted."""
     with Cluster() as c:
         eq(c.http("PUT", "/kv/large", value_of(1, LARGE)).status, 201)
-        c.wait_same(["large"], 30, "all replicas have it")
+        c.wait_repaired(["large"])
         c.stop()
         db = c.data_dir(1) / "db"
         db.rename(c.dir / "away")
@@ -319,7 +318,7 @@ def directory_gone(t):
     """Somebody deletes or replaces the data directory of a running node, which goes on with the files that it has open."""
     with Cluster() as c:
         eq(c.http("PUT", "/kv/a", b"1").status, 201)
-        c.wait_same(["a"], 30, "all replicas have it")
+        c.wait_repaired(["a"])
         (c.data_dir(1) / "kvnode.lock").unlink()  # left over from a crash, somebody thought
         c.wipe(2)
         c.data_dir(3).rename(c.dir / "away")
@@ -336,8 +335,8 @@ def directory_gone(t):
             shutil.rmtree(c.data_dir(3))
             (c.dir / "away").rename(c.data_dir(3))
             c.start(3, wait=False)
-            c.wait("started", nodes=[3])
-            wait_until(lambda: c.http("PUT", "/kv/a", b"3").status == 200, 20, "two nodes store again")
+            c.wait("started", nodes=[1, 3])
+            eq(c.http("PUT", "/kv/a", b"3").status, 200)
 
 
 def all_damaged(t):

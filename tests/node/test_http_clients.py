@@ -66,7 +66,7 @@ def browsers(t, c):
         for site, status in (("same-origin", 200), ("same-site", 403)):
             eq(c.http("PUT", "/kv/own", b"x", {"Origin": "https://kv.example", "Sec-Fetch-Site": site}).status, status)
     with t.claim("every response for a value is sandboxed, not sniffed, and revalidated"):
-        c.wait_same(["page"], 30, "all replicas have it")
+        c.wait_repaired(["page"])
         for path, headers in (("/kv/page", {}), ("/kv/page", {"Range": "bytes=0-0"}),
                               ("/kv/page", {"If-None-Match": "*"}), ("/replica/page", {})):
             got = c.http("GET", path, headers=headers).headers
@@ -119,7 +119,7 @@ def readiness(t, c):
 
 def partial_quorum(t, c):
     with t.claim("/ready is 503 if most nodes are up but some keys have no quorum"):
-        wait_until(lambda: c.http("GET", "/ready").status == 200, 30, "/ready is 200")
+        eq(c.http("GET", "/ready").status, 200)
         c.kill9(3)
         wait_until(lambda: c.http("GET", "/ready").status == 503, 30, "/ready is 503")
 

@@ -121,9 +121,10 @@ with Claims() as t, Cluster(base_port=BASE_PORT, store="memory") as c:
         assert b"more than the 4096" in kvctl(None, "--config", c.dir / "huge.json", "status", code=1).stderr
 
     with t.claim("status finds no problem in a new cluster"):
-        soon(lambda: diagnosis(c), (0, [], [1, 2, 3]))
-    soon(lambda: [node["copies"]["state"] for i in c.nodes()
-                  for node in c.status(i)["nodes"] if "copies" in node], ["complete"] * 6)
+        c.wait("repaired", "repair")
+        eq(diagnosis(c), (0, [], [1, 2, 3]))
+        eq([node["copies"]["state"] for i in c.nodes() for node in c.status(i)["nodes"] if "copies" in node],
+           ["complete"] * 6)
     healthy = {i: c.http("GET", "/status", node=i).body for i in c.nodes()}
 
     with t.claim("with one node down, no other may stop"):

@@ -8,7 +8,7 @@ import urllib.parse
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, eq, meanwhile, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, eq, meanwhile  # noqa: E402
 
 SEED = int(os.environ.get("KVTEST_SEED", random.SystemRandom().randrange(1 << 30)))
 WALKS = int(os.environ.get("KVTEST_LISTING_WALKS", "12"))
@@ -229,8 +229,7 @@ def failing(t, c, m):
     with t.claim("when the nodes are back, a listing is complete again, without the keys deleted meanwhile"):
         c.start(3, 4)
         m.up += [3, 4]
-        got = wait_until(lambda: c.http("GET", "/kv?limit=1").status == 200 and walk(m, b"", False, 50, lambda _: None)[0],
-                         20, "a listing")
+        got = walk(m, b"", False, 50, lambda _: None)[0]
         eq({k: v for k, v in got.items() if not k.startswith(b"churn/")}, m.live, f"seed {SEED}")
 
 

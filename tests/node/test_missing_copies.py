@@ -46,7 +46,8 @@ def cluster(make_cluster):
 
 
 def test_status_follows_a_node_that_fills_and_empties(cluster):
-    soon(lambda: may_stop(cluster), [1, 2, 3])
+    cluster.wait("stoppable")
+    assert may_stop(cluster) == [1, 2, 3]
     fill(cluster, 3)
     put_all(cluster, VALUES)
     assert set(may_stop(cluster)) <= {3}
@@ -119,14 +120,14 @@ def test_nodes_may_stop_while_clients_write_all_the_time(cluster):
         cluster.stop(3)
         put_all(cluster, VALUES)
         cluster.start(3)
-        soon(lambda: may_stop(cluster), [1, 2, 3])
+        cluster.wait("stoppable")
         assert [cluster.replica(3, key)[2] for key in VALUES] == list(VALUES.values())
 
 
 @pytest.mark.root
 def test_a_node_that_gets_no_large_packets_is_no_copy(make_cluster):
     cluster = make_cluster(NetworkedCluster)
-    soon(lambda: may_stop(cluster), [1, 2, 3])
+    cluster.wait("stoppable")
     cluster.machines.drop_large_packets("node-3")
     put_all(cluster, VALUES)
     assert set(may_stop(cluster)) <= {3}
@@ -145,7 +146,8 @@ def test_a_slow_node_is_no_copy_of_a_large_file_beside_a_writer(make_cluster):
         time.sleep(0.02)
 
     cluster = make_cluster(NetworkedCluster)
-    soon(copies, [("complete", False)] * 2)
+    cluster.wait("repaired", "repair")
+    assert copies() == [("complete", False)] * 2
     cluster.machines.limit("node-3", 5)
     put_all(cluster, {"large": os.urandom(96 << 20)})
     with kvtest.meanwhile(1, write):
@@ -155,5 +157,5 @@ def test_a_slow_node_is_no_copy_of_a_large_file_beside_a_writer(make_cluster):
         assert set(may_stop(cluster)) <= {3}
         assert cluster.replica(3, "large")[0] == 404
         cluster.machines.unlimit("node-3")
-        soon(lambda: may_stop(cluster), [1, 2, 3], 120)
+        cluster.wait("stoppable")
         assert cluster.replica(3, "large")[0] == 200

@@ -29,7 +29,8 @@ def test_a_clock_that_jumps_makes_no_task_overdue(make_cluster):
     cluster = make_cluster(ClockedCluster, n=1, rf=1)
     cluster.clocks.set("node-1", -YEAR_S)
     cluster.start()
-    soon(lambda: "last" in cluster.repair(1)["scrub"], True)
+    cluster.wait("scrub")
+    assert "last" in cluster.repair(1)["scrub"]
     cluster.clocks.set("node-1", 0)
     assert cluster.repair(1)["scrub"]["age_s"] >= YEAR_S
     soon(lambda: problems(cluster), [])  # the node reports a skew until it has probed itself

@@ -177,17 +177,22 @@ def test_each_refused_user_is_logged_once(cluster):
     assert (refused_uids(cluster), refused_uids(cluster, 2)) == ([ALICE, BOB], [])
 
 
+def check_stoppable(cluster):
+    cluster.wait("stoppable")
+    assert run(cluster, "status")["may_stop_any"]
+
+
 @pytest.mark.root
 def test_a_user_whom_all_nodes_refuse_is_no_problem(cluster):
     for i in 1, 2:
         assert is_refused(send(ALICE, cluster.port(i), "GET", "/metrics"))
-    soon(lambda: run(cluster, "status")["may_stop_any"], True)
+    check_stoppable(cluster)
 
 
 @pytest.mark.root
 def test_a_refused_user_halts_a_rolling_restart(cluster):
     cluster.restart(1, extra=["--open"])
-    soon(lambda: run(cluster, "status")["may_stop_any"], True)
+    check_stoppable(cluster)
     for uid in ALICE, BOB:
         assert is_refused(send(uid, cluster.port(2), "GET", "/kv/box/key"))
     halted = run(cluster, "status", code=5)
@@ -199,7 +204,7 @@ def test_a_refused_user_halts_a_rolling_restart(cluster):
 
     cluster.restart(2, extra=["--open"])
     assert send(ALICE, cluster.port(2), "GET", "/kv/box/key").body == b"secret"
-    soon(lambda: run(cluster, "status")["may_stop_any"], True)
+    check_stoppable(cluster)
 
 
 @pytest.mark.root

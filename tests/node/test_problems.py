@@ -76,8 +76,7 @@ def test_writes_and_many_callers_raise_no_alarm(cluster):
         answers.append(cluster.http("GET", "/problems", timeout=LIMIT_S).json())
 
     answers = []
-    soon(lambda: [peer["copies"]["state"] for i in cluster.nodes() for peer in
-                  cluster.status(i)["nodes"] if "copies" in peer], ["complete"] * 6)
+    cluster.wait("repaired", "repair")
     with meanwhile(2, lambda *_: cluster.http("PUT", f"/kv/{os.urandom(8).hex()}", b"")):
         together(*[ask] * 20)
         soon(lambda: cluster.http("GET", "/problems").json()["may_stop_any"], True)

@@ -56,7 +56,7 @@ def test_the_stores_of_a_quarantined_cluster_complete_each_other(make_cluster, e
     cluster = make_cluster(n=3)
     run(cluster, "ring", "set", "copy_rate=1G")
     values = put_all(cluster, {"changed": b"old", "deleted": b"x", "large": LARGE, "file": b"linked"})
-    cluster.wait_same(values, 30, "all nodes have the keys")
+    cluster.wait_repaired(values)
     mount = cluster.mount()
     os.link(mount.path / "file", mount.path / "link")
     mount.stop()

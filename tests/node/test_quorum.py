@@ -68,7 +68,7 @@ def one_missing(t, c):
         c.kill9(3)
         wait_until(lambda: not c.status()["nodes"][2]["alive"], 30, "node-3 is reported as down")
         c.start(3)
-        wait_until(lambda: c.status()["nodes"][2]["alive"], 30, "node-3 is reported as alive")
+        assert c.status()["nodes"][2]["alive"]
 
 
 def two_missing(t, c):
@@ -78,8 +78,8 @@ def two_missing(t, c):
         certain = refuses(c, 1)
     with t.claim("when one of the killed nodes returns, all requests work again, and refused writes have stored nothing"):
         c.start(2)
-        a = wait_until(lambda: (a := c.http("GET", "/kv/kept")).status == 200 and a, 30, "a read through node-1")
-        assert a.body == b"kept" or not certain, a
+        a = c.http("GET", "/kv/kept")
+        assert a.status == 200 and (a.body == b"kept" or not certain), a
         works(c, 1, "again")
         c.start(3)
     with t.claim("with two of three nodes frozen, the same requests get 503, and all work once the nodes continue"):
@@ -92,9 +92,9 @@ def two_missing(t, c):
         finally:
             c.sigcont(1)
             c.sigcont(2)
-        a = wait_until(lambda: (a := c.http("GET", "/kv/kept", node=3)).status == 200 and a, 30, "a read through node-3")
-        assert a.body == b"kept" or not certain, a
         c.wait("started")
+        a = c.http("GET", "/kv/kept", node=3)
+        assert a.status == 200 and (a.body == b"kept" or not certain), a
         works(c, 3, "thawed")
 
 

@@ -138,7 +138,7 @@ def wiped(t, c, keys):
         kept = re.search(r" recovered keys=\d+ kept=(\d+) ", c.log(3))
         assert int(kept[1]) > 0, kept[0]
     with t.claim("in the end all nodes hold the same, and every write acknowledged during the recovery"):
-        found = c.wait_same(sorted(acked), 30, "no difference is left")
+        found = c.wait_repaired(sorted(acked))
         eq([k for k in acked if int(found[k][2]) < acked[k]], [])
     with t.claim("the recovered node votes: with one other node it makes a quorum"):
         c.kill9(2)
@@ -163,9 +163,8 @@ def loss(t, c):
 
 def loss_accepted(t, c):
     with t.claim("with --accept-data-loss, one of these two nodes recovers from the third, and then so does the other"):
-        c.wait("started")
+        c.wait_repaired(["k1/5", "large"])
         assert "data-loss-accepted" in c.log(2)
-        c.wait_same(["k1/5", "large"], 20, "all nodes hold the same")
         eq(c.http("GET", "/kv/k1/5", node=2).body, b"5" * 500)
         eq(c.stop(), [0, 0, 0])
 
@@ -178,7 +177,8 @@ def pair(t):
         c.wipe(1)
         c.start(1)
         with t.claim("with two replicas, a wiped node recovers from the other one"):
-            c.wait_same(keys, 5, "both hold the same")
+            for key in keys:
+                c.same_copy(key)
             put(c, "k1/1", b"again")
 
 
@@ -248,7 +248,7 @@ def lowered(t):
         c.config_path.write_text(json.dumps({**c.config, "max_value_size": 1 << 20}))
         with t.claim("a value above a lowered max_value_size is still copied to a new disk, and to who missed it"):
             c.start()
-            c.wait_same(["huge"], 30, "all nodes have the value")
+            c.wait_repaired(["huge"])
             assert c.http("GET", "/kv/huge").body == huge
             eq(c.http("PUT", "/kv/huge", LARGE).status, 413)
 

@@ -1,5 +1,4 @@
 """test_redis.py - nodes that each keep their data in a Redis: what works while a Redis is down, and afterwards."""
-import contextlib
 import http.client
 import os
 import signal
@@ -81,7 +80,7 @@ def everything(t, c):
         eq(c.http("GET", "/kv/a/small", node=2).body, b"two+")
         odd = "/kv/a/%FF%0D%0A%2500%22"
         eq(c.http("PUT", odd, b"odd").status, 201)
-        c.wait_same(["a/big", odd.removeprefix("/kv/")], 30, "all nodes have all keys")
+        c.wait_repaired(["a/big", odd.removeprefix("/kv/")])
         eq(c.http("GET", odd, node=2).body, b"odd")
         listed = c.http("GET", "/kv?prefix=a/", node=2).json()["keys"]
         eq([k.get("key") for k in listed], ["a/big", "a/small", None])
@@ -91,7 +90,8 @@ def everything(t, c):
     with t.claim("a backup shows the keys as they were when it began"):
         check_one_instant(c)
     with t.claim("the node's records are in its Redis under the expected names, and /status shows their number"):
-        wait_until(lambda: c.redis[1].ask("EXISTS", "kvfs:r:a/small") == 1, 30, "node-1 has it")
+        c.wait("repaired")
+        eq(c.redis[1].ask("EXISTS", "kvfs:r:a/small"), 1)
         eq(c.redis[1].ask("HGET", "kvfs:owner", "node"), b"node-1")
         assert b"a/big" in c.redis[1].ask("ZRANGE", "kvfs:keys", 0, -1)
         me = next(n for n in c.status()["nodes"] if n.get("self"))
@@ -115,7 +115,7 @@ def one_redis_dies(t, c):
             c.wait("started", nodes=[2])
             load.goes_on()
     with t.claim("afterwards all three nodes hold the same, and no Redis has unused pieces of values"):
-        c.wait_same(list(load.acked), 90, "all three hold what was written")
+        c.wait_repaired(load.acked)
         for key, value in load.acked.items():
             eq(c.http("GET", f"/kv/{key}", node=2).body, value, key)
         for i in c.nodes():
@@ -144,8 +144,7 @@ def all_die(t, c):
             for i in c.nodes():
                 c.redis[i].kill9()
                 c.redis[i].start()
-        for i in c.nodes():
-            c.wait_health(i, 200)
+        c.wait("started")
         for key, value in load.acked.items():
             a = wait_until(lambda key=key: (a := c.http("GET", f"/kv/{key}")).status != 503 and a, 30, key)
             eq(a.status, 200, key)
@@ -166,21 +165,14 @@ def all_die(t, c):
 
 def lost_data(t, c):
     with t.claim("a node whose Redis was emptied gets a new incarnation and recovers from the others"):
-        pid, was = c.pid(3), c.status(3)
-        before = next(n for n in was["nodes"] if n.get("self"))["incarnation"]
+        pid, before = c.pid(3), c.status(3)["nodes"][2]["incarnation"]
         c.redis[3].ask("FLUSHALL")
-
-        def whole():
-            with contextlib.suppress(OSError, http.client.HTTPException, StopIteration):
-                me = next(n for n in c.status(3)["nodes"] if n.get("self"))
-                return me["incarnation"] != before and c.health(3).status == 200
-            return False
-
-        wait_until(whole, 60, "node-3 is whole again, in a new incarnation")
+        c.wait_logged(3, "lost what it had acknowledged")
+        c.wait("started")
+        assert c.status(3)["nodes"][2]["incarnation"] != before
         eq(c.pid(3), pid)
         eq(c.procs[3].poll(), None)
-        assert "lost what it had acknowledged" in c.log(3)
-        status, _, body = wait_until(lambda: (r := c.replica(3, "a/small"))[0] == 200 and r, 20, "node-3 has it")
+        status, _, body = c.replica(3, "a/small")
         eq((status, body), (200, b"two+"))
 
 
@@ -284,7 +276,8 @@ def not_there_yet(t, c):
         c.wait("started", nodes=[2])
         eq(c.pid(2), pid)
         eq(c.http("GET", "/kv/meanwhile", node=2).body, b"1")
-        wait_until(lambda: c.redis[2].ask("EXISTS", "kvfs:r:meanwhile") == 1, 20, "node-2 has it")
+        c.wait("repaired")
+        eq(c.redis[2].ask("EXISTS", "kvfs:r:meanwhile"), 1)
 
 
 def full(t, c):

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from clusters.kvredis import RedisCluster
-from kvtest import soon, wait_until
+from kvtest import wait_until
 
 KEYS = [f"k{i}" for i in range(20)]
 MIB = 1 << 20
@@ -25,7 +25,7 @@ def crash(cluster, *nodes):
 def test_a_node_whose_log_was_cut_after_a_crash_recovers_before_it_votes(make_cluster):
     cluster = make_cluster(RedisCluster, fsync="always")
     put_all(cluster, b"old")
-    cluster.wait_same(KEYS, 30, "all have the old values")
+    cluster.wait_repaired(KEYS)
     cluster.stop(3)
     (log,) = cluster.redis[1].path.rglob("*.incr.aof")
     old_len = log.stat().st_size
@@ -38,7 +38,7 @@ def test_a_node_whose_log_was_cut_after_a_crash_recovers_before_it_votes(make_cl
     assert cluster.http("GET", "/kv/k0", node=3).status == 503
     cluster.redis[2].start()
     cluster.start(2)
-    soon(lambda: [cluster.http("GET", f"/kv/{key}", node=3).body for key in KEYS], [b"new"] * len(KEYS))
+    assert [cluster.http("GET", f"/kv/{key}", node=3).body for key in KEYS] == [b"new"] * len(KEYS)
 
 
 @pytest.mark.parametrize("has_count", [True, False], ids=["today", "0.10.0"])

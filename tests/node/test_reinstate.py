@@ -23,7 +23,7 @@ with Claims() as t:
     with Cluster(3) as c:
         with t.claim("--reinstate on a directory that is out of date loses no acknowledged write"):
             eq(c.http("PUT", "/kv/k", b"old").status, 201)
-            c.wait_same(["k"], 60, "all nodes have it")
+            c.wait_repaired(["k"])
             c.stop(1)
             unmount(c, 1)
             c.start(1)

@@ -37,10 +37,11 @@ def behind(t, c):
         assert found["large/over"][2] == LARGE[1:] and found["large/new"][2] == LARGE[2:]
         eq({found[f"many/{i}"][2] for i in range(300)}, {b"%d" % i for i in range(300)})
     with t.claim("/status counts the mended keys, and says when all nodes last held the same"):
-        wait_until(lambda: c.repair(3).get("last_same"), 20, "the catching up has ended")
+        c.wait("repaired", "repair")
+        assert c.repair(3).get("last_same")
         n = sum(c.repair(i)["mended"] for i in c.nodes())
         assert 300 <= n <= 700, n  # every key once, or by two nodes that found it at the same time
-        wait_until(lambda: c.repair(1).get("last_same") and c.repair(1)["behind"] == 0, 20, "no difference is left")
+        assert c.repair(1).get("last_same") and c.repair(1)["behind"] == 0
 
 
 def damaged(t, c):
@@ -81,7 +82,8 @@ def damaged(t, c):
                 eq(c.http("GET", f"/kv/{key}").body, b"new")
     with t.claim("after the healing, a comparison of the nodes finds no difference"):
         before = c.repair(1).get("last_same", "")
-        wait_until(lambda: c.repair(1).get("last_same", "") > before, 15, "a comparison finds no difference")
+        c.wait("repaired", "repair")
+        assert c.repair(1)["last_same"] > before
 
 
 def tombstones(t, c):
@@ -97,7 +99,7 @@ def tombstones(t, c):
             eq({c.replica(k, f"forget/{i}")[0] for k in c.nodes()}, {404})
     with t.claim("a key that is created again after its tombstone was dropped stays"):
         put(c, "forget/7", b"back")
-        eq(c.wait_same(["forget/7"], 10, "all have it")["forget/7"][2], b"back")
+        eq(c.wait_repaired(["forget/7"])["forget/7"][2], b"back")
         c.wait("repair", "reap")
         eq(c.http("GET", "/kv/forget/7").body, b"back")
 

@@ -135,7 +135,7 @@ def other_ring(t):
             eq(c.http("GET", "/kv/x", node=2).body, b"1")
         with t.claim("a node that is restarted with the right ring agrees with the others again"):
             c.restart(3)
-            wait_until(lambda: differ(1) == differ(3) == [False] * 3, 30, "nobody differs")
+            eq(differ(1) + differ(3), [False] * 6)
 
 
 class Door:

@@ -76,9 +76,8 @@ def one_node(t, c):
             eq(c.replica(1, key)[2], b"new")
 
     with t.claim("keys that were deleted after a snapshot of the running node stay deleted"):
-        c.wait_same(KEYS, 60, "all nodes have the keys")
         eq(c.http("PUT", "/kv/large", bytes(range(256)) * 2000).status, 201)
-        c.wait_same(["large"], 60, "all nodes have it")
+        c.wait_repaired([*KEYS, "large"])
         c.sigstop(1)
         snapshot(c, 1)
         mark = remembered_mark(c, 2, 1)
@@ -115,7 +114,7 @@ def whole_cluster(t, c):
             c.stop(i)
         c.restart(extra=["--reinstate"])
         c.restart()
-        values = {value for _, _, value in c.wait_same(KEYS, 60, "the replicas agree").values()}
+        values = {value for _, _, value in c.wait_repaired(KEYS).values()}
         assert values <= {b"1", b"2", b"3"}, values  # later writes may be in a minority of the snapshots
 
 

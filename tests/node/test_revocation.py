@@ -23,7 +23,8 @@ def cluster(make_cluster):
     c.start()
     c.create("leaver", "--role", "read-only")
     assert c.call("admin", "PUT", "/kv/box/secret", b"x", node=3).status == 201
-    soon(lambda: [c.reads(i) for i in c.nodes()], [200] * 3)
+    c.wait("repaired")
+    assert [c.reads(i) for i in c.nodes()] == [200] * 3
     return c
 
 

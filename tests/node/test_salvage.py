@@ -35,7 +35,7 @@ with Claims() as t:
     with t.claim("the last node of three gives up every key"), Cluster(3, BASE) as c:
         values = fill(c) | put_all(c, {"large": random.Random(2).randbytes(5 << 20), "a": b"1", "a.txt": b"2",
                                    "a/b": b"3"})
-        c.wait_same(values, 60, "all nodes have the keys")
+        c.wait_repaired(values)
         c.kill9(2, 3)
         problem, *_ = run(c, "status", code=3)["problems"]
         assert all(word in problem["next_step"] for word in ("--without-quorum", "--accept-data-loss")), problem
@@ -50,7 +50,7 @@ with Claims() as t:
             Cluster(5, BASE, rf=5, fsync="never") as c:
         values = {f"k{i:04}": b"old" for i in range(1100)}
         together(*(lambda n=n: put_all(c, dict(list(values.items())[n::4])) for n in range(4)))
-        c.wait_same(["k0000", "k0500", "k1099"], 60, "all nodes have these")
+        c.wait_repaired(["k0000", "k0500", "k1099"])
         c.kill9(1)
         values |= put_all(c, {"k0500": b"new", "k0999a": b"added"}, node=2)
         for key in "k0000", "k1099":

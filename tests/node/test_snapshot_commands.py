@@ -13,7 +13,7 @@ from clusters.clocks import ClockedCluster
 from features import wire  # noqa: E402
 from features.backups import MIB, files_of, paused_backup, tar_of  # noqa: E402
 from clusters.disks import SmallDiskCluster  # noqa: E402
-from clusters.elastic import join, refusal, status  # noqa: E402
+from clusters.elastic import join, refusal  # noqa: E402
 from kvctl import kvctl, problems, run  # noqa: E402
 from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
@@ -56,6 +56,8 @@ def snapshot_keys(c):
 
 
 def n_snapshot_keys(c):
+    """Without those of deleted snapshots."""
+    c.wait("snapshots")
     return len(snapshot_keys(c))
 
 
@@ -148,19 +150,14 @@ def space_and_errors(t, c):
         for words in (["hourly"], ["hourly=0"], ["daily=1", "daily=2"], ["off", "daily=1"], ["hourly=900", "daily=1"]):
             kvctl(c, "snapshot", "schedule", *words, code=2)
         eq(names(c), ["one", "two", "three"])
-        soon(lambda: n_snapshot_keys(c), 3 * len(FILES) + 1, 60)  # once those of "part" are erased
-
-
-def has_recovered(c, i):
-    report = status(c, i)
-    return report and not report["repair"]["recovering"]
+        eq(n_snapshot_keys(c), 3 * len(FILES) + 1)
 
 
 def surviving(t, c):
     with t.claim("a snapshot outlives the one that it shares blocks with"):
         for name in ("one", "two"):
             run(c, "snapshot", "delete", name)
-        soon(lambda: n_snapshot_keys(c), len(FILES), 60)
+        eq(n_snapshot_keys(c), len(FILES))
     with t.claim("the scrub repairs a file that only a snapshot has, with another block corrupt on each node"):
         c.stop()
         for i in c.nodes():
@@ -168,15 +165,14 @@ def surviving(t, c):
             pack, = (path for path in (c.data_dir(i) / "values").rglob("*")
                      if path.is_file() and sample in path.read_bytes())
             pack.write_bytes(pack.read_bytes().replace(sample, bytes(64)))
-        c.start(extra=["--scrub-period", "1"])
-        wait_until(lambda: all(c.repair(i)["healed"] for i in c.nodes()), 60, "each node repairs its block")
-        c.restart()
+        c.start()
+        c.wait("scrub", "repaired")
+        assert all(c.repair(i)["healed"] for i in c.nodes())
     with t.claim("it outlives the loss of each disk in turn, and a change of the ring"):
         for i in c.nodes():
             c.kill9(i)
             c.wipe(i)
-            c.start(i, wait=False)
-            wait_until(lambda i=i: has_recovered(c, i), 180, f"node-{i} has recovered")
+            c.start(i)
         run(c, "node", "add", *join(c, 4))
         c.kill9(2)
         assert contents(c, "--snapshot=three") == FILES
@@ -200,8 +196,8 @@ def erasing(t, c):
         for name in "deleted", "kept":
             run(c, "snapshot", "create", name)
         deleted, kept = (base64.b64decode(entry["key_base64"]) for entry in snapshot_keys(c))
-        for i in c.nodes():
-            wait_until(lambda i=i: has(i, deleted, b"first value"), 60, f"node-{i} has the key")
+        c.wait("repaired")
+        assert all(has(i, deleted, b"first value") for i in c.nodes())
         run(c, "snapshot", "delete", "deleted")
         for i in c.nodes():
             wait_until(lambda i=i: not has(i, deleted, b"first value"), 60, f"node-{i} erases the key")
@@ -251,7 +247,7 @@ def full_disk(t, c):
             n += 1
         assert "space" in refusal(c, "snapshot", "create", "late")
         eq(names(c), ["early"])
-        soon(lambda: n_snapshot_keys(c), 0, 60)
+        eq(n_snapshot_keys(c), 0)
         problem, = run(c, "status", code=5)["problems"]
         assert "snapshots hold" in problem["cause"], problem
         run(c, "snapshot", "delete", "early")

@@ -38,17 +38,19 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
         for method, body, status, counts in ("PUT", b"v", 201, (200, 0)), ("DELETE", None, 204, (0, 200)):
             for k in range(200):
                 eq(c.http(method, f"/kv/k{k}", body).status, status)
+            c.wait("repaired")
             for i in c.nodes():
-                soon(lambda: key_counts(i), counts)
+                eq(key_counts(i), counts)
                 eq((c.metric(i, "kvfs_live_keys"), c.metric(i, "kvfs_tombstones")), counts)
         soon(lambda: sum(c.status()["requests"]["kv"]["buckets"]), 400)
 
     with t.claim("the counts stay exact after a key is revived and overwritten, and after a restart"):
         eq([c.http("PUT", "/kv/k0", b"v").status for _ in range(2)], [201, 200])
-        soon(lambda: key_counts(3), (1, 199))
+        c.wait("repaired")
+        eq(key_counts(3), (1, 199))
         c.kill9(3)
         c.start(3)
-        soon(lambda: key_counts(3), (1, 199))
+        eq(key_counts(3), (1, 199))
 
     with t.claim("each background task shows its state and progress, in /status and kvctl"):
         names = ["backups", "cleanup", "collect", "compact", "credentials", "deadlines", "deletions", "expire",

@@ -57,7 +57,7 @@ def make_directory(c, path, mode, default_acl=None):
     path.chmod(mode)
     if default_acl:
         os.setxattr(path, DEFAULT_ACL, default_acl)
-    c.wait_same([f"box/{path.name}/"], 30, "every replica has the directory")
+    c.wait_repaired([f"box/{path.name}/"])
 
 
 def linux_rules(t, c, s3, box):

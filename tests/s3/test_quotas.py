@@ -23,17 +23,18 @@ def http(method, key, body=None, token="admin"):
     return c.call(token, method, f"/kv/{key}", body)
 
 
-def settled(prefix, want):
-    """Waits until every node knows of this use."""
+def check_use(prefix, want):
+    """Checks that every node knows of this use, once it has counted."""
+    c.wait("repaired", "quotas")
     for i in c.procs:
-        soon(lambda: by_prefix(c.call("admin", "GET", "/quotas", node=i).json()["quotas"])[prefix], want)
+        eq(by_prefix(c.call("admin", "GET", "/quotas", node=i).json()["quotas"])[prefix], want)
 
 
 def fill_up(prefix):
     """Lowers both limits to the use."""
     soon(lambda: use(c)[prefix] == du(c, prefix)[prefix], True)
     n_bytes, n_keys = du(c, prefix)[prefix]
-    settled(prefix, (n_bytes, n_keys))
+    check_use(prefix, (n_bytes, n_keys))
     set_quota(c, prefix, "--bytes", str(n_bytes), "--keys", str(n_keys))
 
 
@@ -77,12 +78,12 @@ def doors(t):
     eq([http("PUT", f"team/{n}", PIECE).status for n in range(2)], [201, 201])
     for name, write in writers.items():
         with t.claim(f"{name}: a writer stops at the limit while another team goes on, and continues after a delete"):
-            settled("team/", (2 * MIB, 3))
+            check_use("team/", (2 * MIB, 3))
             assert write("team/fits")
-            settled("team/", (3 * MIB, 4))
+            check_use("team/", (3 * MIB, 4))
             assert not write("team/over") and write(f"other/{name.replace(' ', '-')}")
             eq(http("DELETE", "team/fits").status // 100, 2)
-            settled("team/", (2 * MIB, 3))
+            check_use("team/", (2 * MIB, 3))
             assert write("team/over")
             http("DELETE", "team/over")
     with t.claim("a file that is never closed is stopped while its blocks are staged"):
@@ -95,17 +96,17 @@ def doors(t):
         kvctl(c, "snapshot", "create", "before", "--prefix", "team/")
         http("DELETE", "team/1")
         set_quota(c, "team", "--bytes", "1.5M")
-        settled("team/", (MIB, 2))
+        check_use("team/", (MIB, 2))
         assert b"quota exceeded" in kvctl(c, "snapshot", "restore", "before", "--yes", code=1).stderr
     with t.claim("the parts of an upload count, and completing it needs no room"):
         set_quota(c, "team", "--bytes", "12M")
         upload = s3.begin_upload("team/whole")
         etags = {n: s3.store("team/whole", PIECE * 5 + b"x", uploadId=upload, partNumber=n).headers["ETag"]
                  for n in (1, 2)}
-        settled("team/", (11 * MIB + 2, 3))
+        check_use("team/", (11 * MIB + 2, 3))
         fails(s3.put("team/whole", PIECE * 5, uploadId=upload, partNumber=3), 403, "QuotaExceeded")
         eq(s3.complete("team/whole", upload, etags).status, 200)
-        settled("team/", (11 * MIB + 2, 3))
+        check_use("team/", (11 * MIB + 2, 3))
         eq(s3.get("team/whole").body, (PIECE * 5 + b"x") * 2)
 
 
@@ -179,13 +180,12 @@ def at_the_limit(t):
             os.rename(root / "other/tree", team / "moved/tree")
         (root / "other/tree/1").unlink()
         os.rename(root / "other/tree", team / "moved/tree")
-        settled("team/moved/", (MIB + 3, 4))
+        check_use("team/moved/", (MIB + 3, 4))
         st = os.statvfs(team / "moved")
         eq((st.f_blocks * st.f_frsize, st.f_files - st.f_ffree), (1.5 * MIB, 4))
 
 
 def take_snapshots():
-    """Early, since the nodes measure them in the background."""
     http("PUT", "kept/in-both", PIECE * 4)
     for name, n_pieces in ("first", 1), ("second", 2):
         http("PUT", "kept/own", PIECE * n_pieces)
@@ -212,4 +212,5 @@ with Claims() as claims, Nodes(n=4, fsync="never") as c:
     doors(claims)
     at_the_limit(claims)
     with claims.claim("snapshot list estimates what deleting each would free"):
-        soon(freed_mib, {"first": 1, "second": 2})
+        c.wait("snapshots")
+        eq(freed_mib(), {"first": 1, "second": 2})

@@ -1,5 +1,6 @@
 """keys.py - stores, lists and watches keys over HTTP, at any Cluster. Keys are escaped as in a path."""
 import contextlib
+import http.client
 import io
 import json
 import socket
@@ -29,6 +30,15 @@ def create_all(c, values, **how):
 
 def list_keys(c, query="", **how):
     return [entry["key"] for entry in c.http("GET", f"/kv?{query}" if query else "/kv", **how).json()["keys"]]
+
+
+def check_heals(c, i, key, value):
+    """A read of the node's damaged copy makes it repair that."""
+    with contextlib.suppress(OSError, http.client.HTTPException):  # the node breaks off the response at the damage
+        status, _, body = c.replica(i, key)
+        assert status != 200 or body == value
+    c.wait("repaired")
+    assert c.replica(i, key)[2] == value
 
 
 def tar_of_links(*files):
