@@ -76,6 +76,15 @@ def browser():
         yield started
 
 
+@pytest.fixture
+def page(browser):
+    """The browser, which must meet no error. It is signed out afterwards."""
+    yield browser
+    browser.eval("sessionStorage.clear()")
+    browser.open("about:blank")
+    assert browser.errors() == []
+
+
 def pytest_sessionstart():
     kvtest.prepare()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that fixtures clean up

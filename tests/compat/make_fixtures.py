@@ -5,7 +5,6 @@ import pathlib
 import socket
 import sys
 
-sys.dont_write_bytecode = True
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("lib", "csi")]
 import archive
 import csi_driver

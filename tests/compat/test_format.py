@@ -3,7 +3,6 @@ import json
 import pathlib
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import owners
 from kvtest import Claims, Cluster, eq
@@ -31,8 +30,7 @@ def founding(t):
             eq(formats(c), [3, 3, 3])
             first = wait_cluster_id(c)
             eq(g.wait_ready().http("PUT", "/kv/k", b"v").status, 201)
-            c.kill9()
-            c.start()
+            c.crash()
             second = wait_cluster_id(c)
             assert second != first
             eq(g.http("PUT", "/kv/k", b"v").status, 201)
@@ -63,9 +61,7 @@ def replacing(t):
         eq(c.http("PUT", "/kv/k", b"v").status, 201)
         cluster_id = wait_cluster_id(c)
         for i in 1, 2:
-            c.stop(i)
-            c.wipe(i)
-            c.start(i)
+            c.replace_disk(i)
             eq((own_status(c, i)["cluster_id"], c.replica(i, "k")[2]), (cluster_id, b"v"))
         assert b"\nkvfs_cluster_format 3\n" in c.http("GET", "/metrics").body
 

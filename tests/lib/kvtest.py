@@ -82,6 +82,12 @@ def need_root():
         unavailable("the right to mount and to create namespaces")
 
 
+def need_programs(*programs):
+    for program in programs:
+        if not shutil.which(program):
+            unavailable(program)
+
+
 def not_on(platform, reason):
     if platforms.NAME == platform:
         raise Skip(f"not on the platform {platform}: {reason}")
@@ -177,6 +183,10 @@ class Claims:
 def eq(got, want, what=""):
     if got != want:
         raise AssertionError(f"{what + ': ' if what else ''}got {shorten(got)}, want {shorten(want)}")
+
+
+def has(text, part):
+    assert part in text, f"{part!r} is not in {text!r}"
 
 
 def shorten(v):
@@ -465,6 +475,16 @@ class Cluster:
     def restart(self, *which, **how):
         self.stop(*which)
         self.start(*which, **how)
+
+    def crash(self, *which):
+        """Kills the nodes, and starts them again."""
+        self.kill9(*which)
+        self.start(*which)
+
+    def replace_disk(self, i, **how):
+        self.kill9(i)
+        self.wipe(i)
+        self.start(i, **how)
 
     def refused_start(self, i, *options, code=1, **how):
         """Runs node i, which must exit with this code. Returns what it has said."""

@@ -4,7 +4,6 @@ import os
 import re
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from features import wire  # noqa: E402
 from kvctl import kvctl  # noqa: E402

@@ -6,18 +6,13 @@ import subprocess
 
 import pytest
 
-from clusters.keys import list_keys
+from clusters.keys import create_all, list_keys
 from clusters.secured import SecuredCluster
 from kvctl import create_token, kvctl, run
 from kvtest import Gateway, soon
 
 SAVED = {"app/conf", "app-uploads/old"}
 ALL = {*SAVED, "app/new", "app-uploads/new"}
-
-
-def store(server, names):
-    for key in names:
-        assert server.http("PUT", f"/kv/{key}", b"x").status == 201
 
 
 @pytest.fixture(params=["node", "gateway"])
@@ -31,10 +26,10 @@ def server(request, cluster):
 
 def save(cluster, kind, *options):
     """Returns the command that rolls back to SAVED."""
-    store(cluster, SAVED)
+    create_all(cluster, dict.fromkeys(SAVED, b"x"))
     archive = cluster.dir / "saved.tar"
     kvctl(cluster, *(["snapshot", "create", "s"] if kind == "snapshot" else ["backup", archive]), *options)
-    store(cluster, ALL - SAVED)
+    create_all(cluster, dict.fromkeys(ALL - SAVED, b"x"))
     return ["snapshot", "restore", "s"] if kind == "snapshot" else ["restore", archive, "--delete"]
 
 
@@ -69,7 +64,7 @@ def test_a_token_needs_the_slash(make_cluster):
         return cluster.http("GET", "/kv/app-uploads/old", token=token).status
 
     cluster = make_cluster(SecuredCluster, n=1, rf=1)
-    store(cluster, SAVED)
+    create_all(cluster, dict.fromkeys(SAVED, b"x"))
     for more in [], ["--s3"]:
         assert b"--key-prefix" in kvctl(cluster, "token", "create", "t", "--prefix", "app", *more, code=2).stderr
         assert b"is empty" in kvctl(cluster, "token", "create", "t", "--key-prefix", "", *more, code=2).stderr
@@ -78,7 +73,7 @@ def test_a_token_needs_the_slash(make_cluster):
 
 
 def test_a_deletion_over_http_needs_the_slash(server):
-    store(server, ALL)
+    create_all(server, dict.fromkeys(ALL, b"x"))
     for query in "prefix=app", "prefix_base64=YXBw", "prefix=app/&key_prefix=app":
         refused = server.http("DELETE", f"/kv?{query}")
         assert refused.status == 400 and "key_prefix" in refused.json()["detail"]
@@ -89,7 +84,7 @@ def test_a_deletion_over_http_needs_the_slash(server):
 
 
 def test_a_copy_to_a_directory_is_refused(server):
-    store(server, ["report", "archive/", "other/"])
+    create_all(server, dict.fromkeys(["report", "archive/", "other/"], b"x"))
     for query in "copy_from=report", "move_from=report", "copy_from=other/":
         refused = server.http("POST", f"/kv/archive/?{query}")
         assert refused.status == 400 and "is a directory" in refused.json()["detail"]
@@ -115,7 +110,7 @@ PLUS_REQUESTS = [("GET", "/kv?prefix=a+b/"), ("GET", "/kv?start_after=a+b"), ("G
 
 
 def test_a_plus_in_a_query_is_a_space_except_in_base64(server):
-    store(server, ["a+b/f", "a%20b/f", "%3E%3E%3E"])
+    create_all(server, dict.fromkeys(["a+b/f", "a%20b/f", "%3E%3E%3E"], b"x"))
     for query, key in ("prefix=a%2Bb/", "a+b/f"), ("prefix=a+b/", "a b/f"), ("prefix_base64=Pj4+", ">>>"):
         assert list_keys(server, query) == [key]
 
@@ -124,7 +119,7 @@ def test_a_plus_in_a_query_is_a_space_except_in_base64(server):
                                                  (None, "a b/f", "a+b/f")])
 def test_query_plus_decides_for_every_route(make_cluster, meaning, key, other):
     cluster = make_cluster(n=1, rf=1, config=meaning and {"query_plus": meaning})
-    store(cluster, ["a+b/f", "a%20b/f"])
+    create_all(cluster, dict.fromkeys(["a+b/f", "a%20b/f"], b"x"))
     assert cluster.http("GET", "/usage?prefix=a+b/").json()["prefix"] == key[:-1]
     for method, path in PLUS_REQUESTS:
         assert cluster.http(method, path).status in (200, 201), path

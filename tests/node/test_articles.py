@@ -11,7 +11,6 @@ import resource
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.keys import list_keys
 from kvtest import KVFS, KVNODE, Claims, Cluster, Gateway, Threads, connect, eq, request, wait_until  # noqa: E402

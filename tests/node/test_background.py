@@ -3,7 +3,6 @@ import pathlib
 import random
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from features.backups import tar_of  # noqa: E402
 from clusters.disks import SmallDiskCluster  # noqa: E402

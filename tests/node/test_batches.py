@@ -3,7 +3,6 @@ import os
 import struct
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from features import wire  # noqa: E402
 from clusters.disks import ShimCluster  # noqa: E402

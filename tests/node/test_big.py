@@ -3,7 +3,6 @@ import hashlib
 import os
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, Gateway, Threads, connect, eq, wait_until  # noqa: E402
 

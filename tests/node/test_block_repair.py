@@ -4,7 +4,6 @@ import os
 import random
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
 
@@ -53,9 +52,7 @@ with Claims() as t, Cluster(3, args=["--block-lease", "5"]) as c:
             eq(c.replica(i, "k"), copy)
 
     with t.claim("a node that lost its disk has the value before it votes"):
-        c.stop(2)
-        c.wipe(2)
-        c.start(2)
+        c.replace_disk(2)
         eq(c.replica(2, "k"), copy)
 
     with t.claim("the blocks of a deleted value leave the disk"):

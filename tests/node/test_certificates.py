@@ -10,15 +10,11 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.stand_ins import serving
 from kvctl import kvctl, run  # noqa: E402
-from kvtest import Claims, eq, wait_until  # noqa: E402
+from kvtest import Claims, eq, has, wait_until  # noqa: E402
 from clusters.secured import SecuredCluster  # noqa: E402
 
 LOCALHOST = "subjectAltName=DNS:localhost"
 CA = "basicConstraints=critical,CA:TRUE"
-
-
-def has(text, part):
-    assert part in text, f"{part!r} is not in {text!r}"
 
 
 def contents(folder):

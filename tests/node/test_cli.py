@@ -10,7 +10,6 @@ import socket
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVNODE, Claims, Cluster, Threads, connect, eq, request, wait_until  # noqa: E402
 from ports import free_ports

@@ -54,8 +54,7 @@ def test_users_see_plain_sizes_and_admins_the_saving(make_cluster):
     heading, row = (line.split() for line in kvctl(c, "status", text=True).stdout.splitlines()[:2])
     assert heading[5:7] == ["USED", "SAVED"] and row[8] == "MiB" and 0.7 * SIZE < float(row[7]) * MIB < SIZE
     before = saved(c, 1)
-    c.kill9(1)
-    c.start(1)
+    c.crash(1)
     assert saved(c, 1) >= before
     assert c.http("DELETE", "/kv/d/text").status == 204
     wait_until(lambda: (saved(c, 2), pack_bytes(c, 2)) == (0, 0), 60, "the blocks are collected")
@@ -118,8 +117,7 @@ def test_a_node_that_is_killed_while_it_compresses_loses_nothing(make_cluster):
     for _ in range(3):
         before = saved(c, 1)
         wait_until(lambda: saved(c, 1) > min(before, 0.7 * len(data)), 60, "it compresses more", interval_s=0.002)
-        c.kill9()
-        c.start()
+        c.crash()
         assert c.http("GET", "/kv/text").body == data
     wait_compressed(c, len(data))
 
@@ -127,8 +125,6 @@ def test_a_node_that_is_killed_while_it_compresses_loses_nothing(make_cluster):
 def test_a_new_disk_is_filled_and_compressed(cluster):
     put(cluster, "text", text(SIZE))
     wait_compressed(cluster, SIZE)
-    cluster.kill9(3)
-    cluster.wipe(3)
-    cluster.start(3)
+    cluster.replace_disk(3)
     wait_compressed(cluster, SIZE)
     assert cluster.replica(3, "text")[2] == text(SIZE)

@@ -11,7 +11,6 @@ import subprocess
 import sys
 import time
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.clocks import WallClocks  # noqa: E402
 from kvctl import KVCTL, create_token, kvctl, run  # noqa: E402

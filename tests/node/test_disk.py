@@ -14,7 +14,6 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.disks import BUILD, ShimCluster  # noqa: E402
 from kvctl import run
@@ -366,8 +365,7 @@ def another_boot(t):
         for i in range(50):
             eq(c.http("PUT", f"/kv/k{i}", value_of(i)).status, 201)
         boot = mark.read_text()
-        c.kill9(2)
-        c.start(2)
+        c.crash(2)
         with t.claim("with --fsync everysec, a kill -9 is not taken for a power loss"):
             assert "power-loss" not in c.log(2)
         c.kill9(2)

@@ -5,9 +5,8 @@ import pathlib
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.disks import SmallDiskCluster  # noqa: E402
+from clusters.disks import SmallDiskCluster, sizes  # noqa: E402
 from clusters.elastic import join, throttled  # noqa: E402
 from features import wire  # noqa: E402
 from kvctl import kvctl, run  # noqa: E402
@@ -58,11 +57,7 @@ def manage_tokens(c):
 
 
 def used(c):
-    total = 0
-    for path in (c.data_dir(1) / "db").iterdir():
-        with contextlib.suppress(FileNotFoundError):
-            total += path.stat().st_size
-    return total
+    return sum(sizes((c.data_dir(1) / "db").iterdir()).values())
 
 
 def check_full_disks():

@@ -4,7 +4,6 @@ import pathlib
 import resource
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, connect, eq, request, unavailable  # noqa: E402
 

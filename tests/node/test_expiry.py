@@ -5,7 +5,6 @@ import pathlib
 import sys
 import time
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters import elastic  # noqa: E402
 from clusters.clocks import ClockedCluster
@@ -35,16 +34,12 @@ def seconds(text):
     return datetime.datetime.fromisoformat(text[:26] + "+00:00").timestamp()
 
 
-def keys(prefix, node=1):
-    return list_keys(c, f"prefix={prefix}", node=node)
-
-
 def await_expiry(prefix, not_before=0, node=1):
     """Fails if a key is missing before that time."""
-    n = len(keys(prefix, node))
+    n = len(list_keys(c, f"prefix={prefix}", node=node))
 
     def all_gone():
-        left = keys(prefix, node)
+        left = list_keys(c, f"prefix={prefix}", node=node)
         assert len(left) == n or time.time() >= not_before, f"{prefix} has expired early"
         return not left
 
@@ -58,7 +53,7 @@ def check_restart():
     c.kill9(*c.nodes())
     c.start()
     await_expiry("restart/")
-    eq(keys("stays"), ["stays"])
+    eq(list_keys(c, "prefix=stays"), ["stays"])
 
 
 with Claims() as t:
@@ -82,7 +77,7 @@ with Claims() as t:
         with t.claim("a bad ttl is refused"):
             for ttl in "", "0", "-1", "1.5", "1s", "2147483648", "9" * 30:
                 eq(c.http("PUT", f"/kv/bad?ttl={ttl}", b"").status, 400, ttl)
-            eq((c.http("DELETE", "/kv/a?ttl=1").status, keys("bad")), (400, []))
+            eq((c.http("DELETE", "/kv/a?ttl=1").status, list_keys(c, "prefix=bad")), (400, []))
             assert put("far", 2147483647) > "2090"
 
         with t.claim("a key is deleted when it is due, and watchers hear of it; renewed keys stay"):
@@ -94,7 +89,7 @@ with Claims() as t:
                 when = put("due/k", 2)
                 await_expiry("due/", seconds(when))
                 eq(next(line for line in changes if line["kind"] == "delete")["key"], "due/k")
-            eq(len(keys("renewed/")), 2)
+            eq(len(list_keys(c, "prefix=renewed/")), 2)
             soon(lambda: sum(c.metric(i, "kvfs_expired_keys_total") for i in c.nodes()), 1)
 
         with t.claim("backups and snapshots keep an expiry, and restoring leaves out what has expired since"):
@@ -121,7 +116,7 @@ with Claims() as t:
                 for n in range(9):
                     put(f"skewed/{n}", 2, node=1 + n % 3)
                 await_expiry("skewed/", began + 2)
-                eq(keys("hour"), ["hour"])
+                eq(list_keys(c, "prefix=hour"), ["hour"])
         c.clocks.set("node-1", 0)
 
         with t.claim("keys expire with one node down"):

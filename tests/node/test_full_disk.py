@@ -9,9 +9,8 @@ import sys
 import threading
 import time
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from clusters.disks import SmallDiskCluster  # noqa: E402
+from clusters.disks import SmallDiskCluster, sizes  # noqa: E402
 from kvtest import Claims, Threads, connect, eq, need_root, wait_until  # noqa: E402
 
 SIZE = 60_000  # of a value: about the largest that is stored in the database's tables
@@ -119,11 +118,7 @@ def full_of_blocks(t):
 
 def tables(c):
     """Sizes of the database's tables, by name."""
-    found = {}
-    for path in c.inside(1, "db").glob("*.sst"):
-        with contextlib.suppress(FileNotFoundError):
-            found[path.name] = path.stat().st_size
-    return found
+    return sizes(c.inside(1, "db").glob("*.sst"))
 
 
 def full_during_compaction(t):

@@ -2,7 +2,6 @@
 import pathlib
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import numbers  # noqa: E402
 from kvctl import run
@@ -56,8 +55,6 @@ with Claims() as t, TokenCluster(rf=2, fsync="never") as c:
 
     with t.claim("so is one that holds up a recovery, also in /health, which needs no token"):
         lost = max(owners)
-        c.kill9(lost)
-        c.wipe(lost)
-        c.start(lost, wait=False)
+        c.replace_disk(lost, wait=False)
         check_hidden(lost, "waits_for")
         assert b"waits for a key: " in c.call("nobody", "GET", "/health", node=lost).body

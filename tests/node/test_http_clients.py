@@ -4,7 +4,6 @@ import re
 import sys
 from urllib.parse import quote, urlencode
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, eq, raw, wait_until
 from ports import free_ports

@@ -2,7 +2,6 @@
 import pathlib
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl  # noqa: E402
 from kvtest import Claims, eq  # noqa: E402

@@ -6,6 +6,7 @@ import random
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from clusters.disks import sizes
 from clusters.elastic import CHANGE_LIMIT_S, address, check_placement, join, numbers, status, wait_status
 from clusters.keys import create_all
 from kvctl import kvctl, run
@@ -41,18 +42,8 @@ def edited(c, *nodes):
     return {**c.config, "nodes": [{"id": f"node-{i}", "addr": address(c, i)} for i in nodes]}
 
 
-def replace_disk(c, i, extra=()):
-    c.kill9(i)
-    c.wipe(i)
-    c.start(i, wait=False, extra=extra)
-
-
 def table_bytes(c, i):
-    total = 0
-    for table in c.data_dir(i).glob("db/*.sst"):
-        with contextlib.suppress(FileNotFoundError):
-            total += table.stat().st_size
-    return total
+    return sum(sizes(c.data_dir(i).glob("db/*.sst")).values())
 
 
 @contextlib.contextmanager
@@ -91,7 +82,7 @@ def check_growing(c, values):
     current = json.loads(kvctl(c, "config").stdout)
     for kind, config in ("stale", c.config), ("hand-edited", edited(c, 0, 1, 2, 3)), ("current", current):
         with t.claim(f"a wiped node with a {kind} file recovers as itself"):
-            replace_disk(c, 2, file_of(c, config))
+            c.replace_disk(2, wait=False, extra=file_of(c, config))
             c.wait("started", "ring")
             check_placement(c, values)
     with t.claim("a store is refused under the file of another cluster"):
@@ -105,7 +96,7 @@ def check_moving(c, values):
         c.moved[3] = 13
         run(c, "node", "move", f"node-3={address(c, 3)}")
         c.wait("started", "ring")
-        replace_disk(c, 3)
+        c.replace_disk(3, wait=False)
         c.wait("started", "ring")
     with t.claim("an empty node at a member's former address waits, and supersedes nothing"):
         c.moved[9] = 3
@@ -131,7 +122,7 @@ def check_moving(c, values):
         c.wipe(1)
         run(c, "node", "add", *join(c, 1))
         c.wait("started", "ring")
-        replace_disk(c, 1)
+        c.replace_disk(1, wait=False)
         c.wait("started", "ring")
         check_placement(c, values)
 
@@ -152,13 +143,13 @@ def check_single_founder(c, values):
         check_placement(c, values)
         assert "new-cluster" not in c.last_log(1) and "empty-store" in c.log(1), c.log(1)
     with t.claim("a wiped sole founder gives up the empty cluster that it founds"):
-        replace_disk(c, 1)
+        c.replace_disk(1, wait=False)
         soon(lambda: len(status(c, 1).get("nodes", [])), 3, CHANGE_LIMIT_S)  # kvctl knows only this node
         c.wait("started", "ring")
         check_placement(c, values)
     with t.claim("an empty node whose file names a cluster founds none, and waits until it is found"):
         c.stop(2, 3)
-        replace_disk(c, 1, file_of(c, pinned))
+        c.replace_disk(1, wait=False, extra=file_of(c, pinned))
         wait_status(c, 1, state="waiting")
         c.start(2, 3, wait=False)
         c.wait("started", "ring")

@@ -2,7 +2,6 @@
 import pathlib
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from features import wire  # noqa: E402
 from kvctl import kvctl  # noqa: E402
@@ -23,9 +22,6 @@ def main():
             for node in nodes:
                 eq(c.http("POST", "/replica", accept, node=node).status, 200)
 
-        def wait_for(*keys):
-            soon(lambda: [c.http("GET", f"/kv/{key}").body for key in keys], [key.encode() for key in keys])
-
         with t.claim("an abandoned batch is applied, and a snapshot waits for that"):
             commit("a/", ["a/1", "a/2"], c.nodes())
             commit("b/", ["b/1", "outside"], c.nodes())
@@ -40,10 +36,11 @@ def main():
             c.kill9(3)
             for node, other in (1, 2), (2, 1):
                 c.kill9(other)
-                commit(f"{node}/", [f"{node}/1", f"{node}/2"], [node])
+                keys = f"{node}/1", f"{node}/2"
+                commit(f"{node}/", keys, [node])
                 c.kill9(node)
                 c.start(1, 2)
-                wait_for(f"{node}/1", f"{node}/2")
+                soon(lambda: [c.http("GET", f"/kv/{key}").body for key in keys], [key.encode() for key in keys])
 
 
 if __name__ == "__main__":

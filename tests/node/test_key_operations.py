@@ -4,7 +4,6 @@ import pathlib
 import random
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.keys import tar_of_links
 from kvctl import kvctl  # noqa: E402

@@ -4,7 +4,6 @@ import os
 import sys
 import urllib.parse
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, connect, eq  # noqa: E402
 

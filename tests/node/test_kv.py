@@ -3,7 +3,6 @@ import os
 import sys
 import time
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, Threads, connect, eq, raw, request  # noqa: E402
 

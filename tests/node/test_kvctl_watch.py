@@ -132,8 +132,7 @@ def test_a_scan_reports_existing_keys_and_those_of_a_gap(cluster, mount, make_wa
     watch.wait_for("gap", "put in/link", *lines)
     watch.proc.send_signal(signal.SIGSTOP)
     for key in "in/missed", "in/pending":
-        cluster.kill9()
-        cluster.start()
+        cluster.crash()
         put(cluster, key)
     watch.proc.send_signal(signal.SIGCONT)
     watch.wait_for("put in/missed", "put in/pending")
@@ -162,8 +161,7 @@ def test_a_change_that_the_nodes_have_forgotten_is_a_gap(cluster, make_watch):
     watch = make_watch(cluster, "in/")
     watch.proc.send_signal(signal.SIGSTOP)
     for key in "in/missed", "in/pending":
-        cluster.kill9()
-        cluster.start()
+        cluster.crash()
         put(cluster, key)
     watch.proc.send_signal(signal.SIGCONT)
     watch.wait_for("gap")

@@ -6,7 +6,6 @@ import random
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.keys import tar_of_links, watching
 from features import wire  # noqa: E402

@@ -2,7 +2,6 @@
 import os
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, eq, need_root, request, wait_until  # noqa: E402
 from ports import free_ports

@@ -108,9 +108,7 @@ def test_a_node_can_be_added_when_every_disk_is_full_and_lacks_other_keys(make_c
 def test_a_node_recovers_beside_a_full_one(cluster):
     fill(cluster, 3)
     put_all(cluster, VALUES)
-    cluster.stop(1)
-    cluster.wipe(1)
-    cluster.start(1)
+    cluster.replace_disk(1)
     assert [cluster.replica(1, key)[2] for key in VALUES] == list(VALUES.values())
     assert_readable(cluster, VALUES, 1)
 

@@ -3,7 +3,6 @@ import json
 import os
 import pathlib
 import random
-import shutil
 import signal
 import subprocess
 
@@ -14,7 +13,7 @@ from features.backups import MIB
 from features.offsite import LIMIT_S, Proxy, delete, keys_of, put, stored, unfinished_restores
 from features.offsite_fixtures import empty_repository, one_node, own_repository  # noqa: F401
 from kvctl import KVCTL, kvctl
-from kvtest import flip_bit, unavailable, wait_until
+from kvtest import flip_bit, need_programs, wait_until
 
 pytestmark = pytest.mark.root
 
@@ -206,8 +205,7 @@ def test_a_small_directory_suffices_for_files_of_any_size(cluster, repository, s
 
 
 def test_a_directory_that_folds_names_mixes_no_files(cluster, repository, stack):
-    if not shutil.which("mount.exfat-fuse") or not shutil.which("mkfs.exfat"):
-        unavailable("exfat-fuse and exfatprogs")
+    need_programs("mount.exfat-fuse", "mkfs.exfat")
     names = [f"{user}/{name}" for user in ("Ann", "ann") for name in ("key", "KEY", "é", "É")] + ["B", "b/c", "c:d"]
     files = {name: random.randbytes(411) for name in names} | {"E": b"", "e": b"e"}
     back_up(cluster, repository, files)

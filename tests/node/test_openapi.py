@@ -5,7 +5,6 @@ import pathlib
 import re
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, eq  # noqa: E402
 from ports import free_ports

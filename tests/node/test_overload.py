@@ -11,7 +11,6 @@ import socket
 import sys
 import threading
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.keys import start_download
 from kvtest import Claims, Cluster, Threads, connect, eq, read_all, request, wait_until  # noqa: E402

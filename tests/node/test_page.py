@@ -6,7 +6,6 @@ import sys
 import time
 import urllib.parse
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from host.browser import DOWN, ENTER, LIMIT_S, TAB, chromium  # noqa: E402
 from clusters.elastic import fill, join, throttled  # noqa: E402
@@ -139,9 +138,7 @@ def check_faults(c):
         page.expect("#problems li:first-child strong", ["Do not stop node-1 or node-3: keys would lose their quorum."])
 
     with t.claim("a recovery shows its progress and what it waits for"):
-        c.kill9(3)
-        c.wipe(3)
-        c.start(3, wait=False)
+        c.replace_disk(3, wait=False)
         page.expect(STATES, ["Healthy", "Down", "Recovering"])
         page.expect("#verdict", ["No quorum"])
         expect_problem("No quorum: ")

@@ -39,14 +39,11 @@ def cluster(make_cluster):
 
 
 @pytest.fixture
-def page(browser, cluster):
-    browser.emulate(1200, 1400, "light")
-    browser.open(cluster.url(1, "/#files/"))
-    yield browser
-    browser.limit_upload(-1)
-    browser.eval("sessionStorage.clear()")
-    browser.open("about:blank")
-    assert browser.errors() == []
+def page(page, cluster):
+    page.emulate(1200, 1400, "light")
+    page.open(cluster.url(1, "/#files/"))
+    yield page
+    page.limit_upload(-1)
 
 
 @pytest.fixture

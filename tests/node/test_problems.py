@@ -20,14 +20,6 @@ from kvtest import connect, meanwhile, soon, together
 MIB = 1 << 20
 
 
-@pytest.fixture
-def page(browser):
-    yield browser
-    browser.eval("sessionStorage.clear()")
-    browser.open("about:blank")
-    assert browser.errors() == []
-
-
 def expect_warning(page, pattern):
     def found():
         shown = page.texts("#problems li")

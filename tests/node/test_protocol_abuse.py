@@ -7,7 +7,6 @@ import select
 import socket
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, Threads, connect, eq, raw, request, wait_until  # noqa: E402
 

@@ -128,8 +128,7 @@ def test_clients_of_the_api_get_exact_keys_and_inert_values(cluster, allow_anony
     token, s3_get = None, cluster.s3(cluster.credentials("reader")).get
     if allow_anonymous:
         cluster.configure(auth={**cluster.config["auth"], "allow_anonymous": True})
-        cluster.kill9(1)
-        cluster.start(1)
+        cluster.crash(1)
         token, s3_get = "", lambda target: cluster.unsigned("GET", target)
     for response in cluster.http("GET", "/kv/www/index.html", token=token), s3_get("www/index.html"):
         assert response.headers["Content-Type"] == "application/octet-stream"

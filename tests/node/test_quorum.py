@@ -5,7 +5,6 @@ import resource
 import sys
 import threading
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.keys import list_keys
 from kvtest import Claims, Cluster, Threads, connect, eq, request, wait_until  # noqa: E402
@@ -130,8 +129,7 @@ def failing_disk(t, c):
         for node in (1, 3):
             works(c, node, f"disk-{node}")
     with t.claim("the node works again after a restart with a working disk"):
-        c.kill9(2)
-        c.start(2)
+        c.crash(2)
         works(c, 2, "mended")
 
 

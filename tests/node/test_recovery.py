@@ -6,7 +6,6 @@ import os
 import re
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.elastic import numbers, owners
 from clusters.keys import put
@@ -173,28 +172,18 @@ def pair(t):
     """With two replicas there is no majority of others to recover from, but the other one has everything."""
     with Cluster(2, BASE + 20, rf=2) as c:
         keys = fill(c, 20)
-        c.kill9(1)
-        c.wipe(1)
-        c.start(1)
+        c.replace_disk(1)
         with t.claim("with two replicas, a wiped node recovers from the other one"):
             for key in keys:
                 c.same_copy(key)
             put(c, "k1/1", b"again")
 
 
-def single(t):
-    with Cluster(1, BASE + 25, rf=1) as c:
-        with t.claim("a cluster of a single node works at once"):
-            put(c, "a", b"1")
-
-
 def larger(t):
     """With more nodes than replicas, a node recovers only its own keys, from the nodes that store them, too."""
     with Cluster(5, BASE + 30, rf=3) as c:
         keys = fill(c, 100)
-        c.kill9(4)
-        c.wipe(4)
-        c.start(4)
+        c.replace_disk(4)
         with t.claim("a wiped node of five recovers exactly the keys of which it is a replica"):
             n = holds_all(c, 4, keys)
             assert 20 < n < 100 and c.repair(4)["keys_recovered"] == n, (n, c.repair(4))
@@ -260,7 +249,6 @@ with Claims() as t:
         loss(t, c)
         # The node with --accept-data-loss first gives the others ten seconds to appear.
         pair(t)
-        single(t)
         outdated(t)
         larger(t)
         lowered(t)

@@ -6,7 +6,6 @@ import subprocess
 import sys
 import threading
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from features.backups import check_one_instant  # noqa: E402
 from clusters.kvredis import RedisCluster  # noqa: E402
@@ -157,8 +156,7 @@ def all_die(t, c):
         eq(a.body, b"two+")
         assert "recovering" not in c.last_log(1)
     with t.claim("nodes killed with -9 can use their Redis again without waiting"):
-        c.kill9()
-        c.start()
+        c.crash()
         eq(c.http("GET", "/kv/a/small", node=3).body, b"two+")
         assert "redis-waits" not in c.last_log(1)
 

@@ -4,16 +4,12 @@ import subprocess
 
 import pytest
 
+from clusters.keys import put_all
 from clusters.kvredis import RedisCluster
 from kvtest import wait_until
 
 KEYS = [f"k{i}" for i in range(20)]
 MIB = 1 << 20
-
-
-def put_all(cluster, value):
-    for key in KEYS:
-        assert cluster.http("PUT", f"/kv/{key}", value).status // 100 == 2
 
 
 def crash(cluster, *nodes):
@@ -24,12 +20,12 @@ def crash(cluster, *nodes):
 
 def test_a_node_whose_log_was_cut_after_a_crash_recovers_before_it_votes(make_cluster):
     cluster = make_cluster(RedisCluster, fsync="always")
-    put_all(cluster, b"old")
+    put_all(cluster, dict.fromkeys(KEYS, b"old"))
     cluster.wait_repaired(KEYS)
     cluster.stop(3)
     (log,) = cluster.redis[1].path.rglob("*.incr.aof")
     old_len = log.stat().st_size
-    put_all(cluster, b"new")
+    put_all(cluster, dict.fromkeys(KEYS, b"new"))
     crash(cluster, 1, 2)
     os.truncate(log, old_len)  # as by redis-check-aof --fix
     cluster.redis[1].start()
@@ -44,7 +40,7 @@ def test_a_node_whose_log_was_cut_after_a_crash_recovers_before_it_votes(make_cl
 @pytest.mark.parametrize("has_count", [True, False], ids=["today", "0.10.0"])
 def test_a_cluster_resumes_after_all_of_it_has_crashed(make_cluster, has_count):
     cluster = make_cluster(RedisCluster, fsync="always")
-    put_all(cluster, b"kept")
+    put_all(cluster, dict.fromkeys(KEYS, b"kept"))
     crash(cluster, 1, 2, 3)
     for i, redis in cluster.redis.items():
         note = cluster.data_dir(i) / "redis"
@@ -103,6 +99,6 @@ def test_periodic_dumps_fit_beside_the_log(small_disk, make_cluster):
 
 def test_a_node_on_redis_has_saved_nothing(make_cluster):
     cluster = make_cluster(RedisCluster, on=[3])
-    put_all(cluster, b"value")
+    put_all(cluster, dict.fromkeys(KEYS, b"value"))
     own, = (node for node in cluster.status(3)["nodes"] if "saved_bytes" in node)
     assert own["saved_bytes"] == cluster.metric(3, "kvfs_store_saved_bytes") == 0

@@ -2,7 +2,6 @@
 import os
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, eq  # noqa: E402
 
@@ -38,8 +37,6 @@ with Claims() as t:
             c.start(2)
             eq(c.replica(1, "k")[2], b"new")
         with t.claim("--reinstate refuses an empty directory"):
-            c.stop(1)
-            c.wipe(1)
-            c.start(1, wait=False, extra=["--reinstate"])
+            c.replace_disk(1, wait=False, extra=["--reinstate"])
             eq(c.wait_exit(1), 1)
             assert "holds no keys" in c.log(1), c.log(1)

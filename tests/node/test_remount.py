@@ -3,14 +3,12 @@ import contextlib
 import fcntl
 import os
 import pathlib
-import shutil
 import struct
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, need_root, unavailable  # noqa: E402
+from kvtest import Claims, Cluster, eq, need_programs, need_root, unavailable  # noqa: E402
 
 FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
 KEYS = [f"k{i}" for i in range(20)]
@@ -24,8 +22,7 @@ class Disk:
         self.path.mkdir()
         with open(self.image, "wb") as f:
             f.truncate(600 << 20)
-        if not shutil.which("mkfs.ext4"):
-            unavailable("mkfs.ext4")
+        need_programs("mkfs.ext4")
         subprocess.run(["mkfs.ext4", "-q", self.image], check=True)
 
     @contextlib.contextmanager
@@ -61,8 +58,7 @@ with Claims() as t, t.claim("with --fsync never, a node recovers after a remount
         disk = Disk(c.dir)
         with disk.mounted():
             c.start()
-            c.kill9(1)
-            c.start(1)
+            c.crash(1)
             assert "power-loss" not in c.log(1)
             c.stop(3)
             for key in KEYS:

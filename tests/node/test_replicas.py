@@ -6,7 +6,6 @@ import socket
 import sys
 import threading
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.keys import list_keys
 from kvtest import Claims, Cluster, Gateway, eq, soon, wait_until  # noqa: E402

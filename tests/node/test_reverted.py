@@ -5,7 +5,6 @@ import struct
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.keys import list_keys
 from features import wire  # noqa: E402
@@ -53,8 +52,7 @@ def one_node(t, c):
         for end in c.stop, c.kill9:
             end(1)
             c.start(1)
-        c.kill9()
-        c.start()
+        c.crash()
         assert all("reverted" not in c.log(i) for i in c.nodes())
 
     with t.claim("a reverted node makes no quorum with one that missed the same writes, and then recovers"):

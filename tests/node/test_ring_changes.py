@@ -12,7 +12,7 @@ from clusters.elastic import (CHANGE_LIMIT_S, address, check_placement, fill, jo
 from clusters.stand_ins import json_handler, serving
 from kvctl import background, kvctl, run
 from clusters.kvredis import RedisCluster
-from kvtest import Claims, Cluster, eq, soon, wait_until
+from kvtest import Claims, Cluster, eq, has, soon, wait_until
 from ports import free_ports
 
 BASE_PORT = free_ports()
@@ -26,10 +26,6 @@ def on_terminal(c, typed, *args, code):
     with open(master, "wb", buffering=0) as keyboard, open(slave, "rb") as terminal:
         keyboard.write(typed)
         kvctl(c, *args, code=code, stdin=terminal, stderr=terminal, env={**os.environ, "TERM": "dumb"})
-
-
-def has(text, part):
-    assert part in text, text
 
 
 def check_refusals(c, fourth):

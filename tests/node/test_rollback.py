@@ -5,7 +5,6 @@ import struct
 import sys
 import tempfile
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.keys import create_all
 from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402

@@ -5,7 +5,6 @@ import random
 import sys
 import tarfile
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import fill, owners  # noqa: E402
 from clusters.keys import put_all

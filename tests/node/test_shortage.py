@@ -7,7 +7,6 @@ import subprocess
 import sys
 import time
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.disks import ShimCluster  # noqa: E402
 from kvtest import Claims, Cluster, Threads, eq, unavailable  # noqa: E402

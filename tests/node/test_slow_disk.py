@@ -4,7 +4,6 @@ import http.client
 import os
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.disks import ShimCluster  # noqa: E402
 from kvtest import Claims, Gateway, Threads, connect, eq, wait_until  # noqa: E402

@@ -3,7 +3,6 @@ import os
 import pathlib
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.kvredis import RedisCluster  # noqa: E402
 from kvtest import KVNODE, Claims, Cluster, Mount, eq  # noqa: E402

@@ -7,7 +7,6 @@ import subprocess
 import sys
 import time
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.clocks import ClockedCluster
 from features import wire  # noqa: E402
@@ -170,9 +169,7 @@ def surviving(t, c):
         assert all(c.repair(i)["healed"] for i in c.nodes())
     with t.claim("it outlives the loss of each disk in turn, and a change of the ring"):
         for i in c.nodes():
-            c.kill9(i)
-            c.wipe(i)
-            c.start(i)
+            c.replace_disk(i)
         run(c, "node", "add", *join(c, 4))
         c.kill9(2)
         assert contents(c, "--snapshot=three") == FILES

@@ -5,7 +5,6 @@ import pathlib
 import random
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.kvredis import RedisCluster
 from kvtest import Claims, Cluster, connect, eq, wait_until

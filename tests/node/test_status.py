@@ -2,7 +2,6 @@
 import os
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvctl import kvctl, run  # noqa: E402
 from kvtest import ROOT, Claims, Cluster, eq, soon  # noqa: E402
@@ -48,8 +47,7 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
         eq([c.http("PUT", "/kv/k0", b"v").status for _ in range(2)], [201, 200])
         c.wait("repaired")
         eq(key_counts(3), (1, 199))
-        c.kill9(3)
-        c.start(3)
+        c.crash(3)
         eq(key_counts(3), (1, 199))
 
     with t.claim("each background task shows its state and progress, in /status and kvctl"):

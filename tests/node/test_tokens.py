@@ -4,7 +4,6 @@ import os
 import subprocess
 import sys
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvctl import kvctl, run  # noqa: E402
 from kvtest import Claims, Threads, connect, eq, meanwhile, need_root, soon  # noqa: E402

@@ -8,7 +8,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 from containers import IMAGES, Container, base_image, download, run
-from kvtest import ROOT
+from kvtest import ROOT, Skip
 
 PAGE = (ROOT / "docs/operations/deploy.md").read_text()
 ADDRESSES = {"kv1": "10.0.0.1", "kv2": "10.0.0.2", "kv3": "10.0.0.3"}
@@ -22,6 +22,8 @@ def in_parallel(function, machines):
 
 def get_package():
     """Returns the package that KVTEST_DEPLOY names. For "1" it is built from a clone of HEAD, once per commit."""
+    if not os.environ.get("KVTEST_DEPLOY"):
+        raise Skip("needs KVTEST_DEPLOY=1")
     if os.environ["KVTEST_DEPLOY"] != "1":
         return pathlib.Path(os.environ["KVTEST_DEPLOY"])
     return package_of("HEAD")

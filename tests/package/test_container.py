@@ -1,11 +1,10 @@
 """test_container.py - builds the image from a clone of HEAD, and follows docs/operations/containers.md."""
 import json
-import shutil
 
 import pytest
 
 from host.container_host import COMPOSE, ContainerHost
-from kvtest import need_fuse, unavailable
+from kvtest import need_fuse, need_programs
 from host.manual import shell_blocks
 
 pytestmark = [pytest.mark.root, pytest.mark.soak]
@@ -22,9 +21,7 @@ def steps(heading):
 @pytest.fixture(scope="module")
 def engine(tmp_path_factory):
     need_fuse()
-    for program in "podman", "runc", COMPOSE, "mmdebstrap", "aws":
-        if not shutil.which(program):
-            unavailable(program)
+    need_programs("podman", "runc", COMPOSE, "mmdebstrap", "aws")
     with ContainerHost(tmp_path_factory.mktemp("c")) as host:
         host.import_base()
         host.sh(*steps("Build the image"), timeout=2400)

@@ -1,7 +1,6 @@
 """test_failover_guide.py - the commands of failover.md move services between two machines that boot systemd.
 
 Needs KVTEST_DEPLOY, like test_deploy.py. The tests share the machines, and each leaves one active and one standby."""
-import os
 import re
 import shlex
 
@@ -75,8 +74,6 @@ class Pair:
 
 @pytest.fixture(scope="module")
 def deployed(tmp_path_factory):
-    if not os.environ.get("KVTEST_DEPLOY"):
-        pytest.skip("needs KVTEST_DEPLOY=1")
     package = get_package()
     image = image_for(package)
     download(image, ["postgresql", "redis-server"])

@@ -6,7 +6,6 @@ import subprocess
 import sys
 import tempfile
 
-sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVNODE, ROOT, Claims, Cluster, eq, need_root, unavailable
 from ports import free_ports

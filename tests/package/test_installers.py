@@ -4,12 +4,11 @@ Each test installs into an overlay of this system, in its own mount namespace. T
 real scripts and units, but stand-ins for the programs; test_release.py has the real ones."""
 import os
 import re
-import shutil
 import subprocess
 
 import pytest
 
-from kvtest import BUILD, KVNODE, ROOT, unavailable
+from kvtest import BUILD, KVNODE, ROOT, need_programs
 
 PACKAGE, ARCHIVE = "dpkg -i /given/kvfs.deb", "/given/kvfs-0-*/install.sh"
 SOURCE = f"script -qec 'meson install -C {BUILD} --no-rebuild --quiet' /dev/null"  # on a terminal
@@ -64,9 +63,7 @@ echo ready; read -r _
 
 @pytest.fixture(scope="module")
 def given(tmp_path_factory):
-    for program in "dpkg-architecture", "script", "systemd-analyze":
-        if not shutil.which(program):
-            unavailable(program)
+    need_programs("dpkg-architecture", "script", "systemd-analyze")
     directory = tmp_path_factory.mktemp("given")
     subprocess.run(["sh", "-ec", MAKE_PACKAGES, "-", ROOT], cwd=directory, check=True, umask=0o022)
     return directory

@@ -38,8 +38,6 @@ def timed(what):
 
 @pytest.fixture(scope="module")
 def package():
-    if not os.environ.get("KVTEST_DEPLOY"):
-        pytest.skip("needs KVTEST_DEPLOY=1")
     return get_package()
 
 

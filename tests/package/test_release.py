@@ -15,7 +15,7 @@ import pytest
 import dataset
 import plan
 from containers import run
-from kvtest import BUILD, ROOT, eq, need_fuse, need_root, unavailable
+from kvtest import BUILD, ROOT, eq, need_fuse, need_programs, need_root, unavailable
 from minimal import System
 from mixed import Mixed
 from release import LATEST
@@ -41,9 +41,7 @@ def host():
     need_fuse()
     if platform.freedesktop_os_release().get("VERSION_CODENAME") != "bookworm":
         unavailable("Debian 12, on which releases are built")
-    for program in "mmdebstrap", "dh", "jq":
-        if not shutil.which(program):
-            unavailable(program)
+    need_programs("mmdebstrap", "dh", "jq")
 
 
 def repack(build, directory, *words):

@@ -1,7 +1,6 @@
 """test_systemd.py - boots, shutdowns, crashes and upgrades of three machines that follow deploy.md.
 
 Needs KVTEST_DEPLOY, like test_deploy.py. The tests share the machines, and each leaves them running."""
-import os
 import re
 
 import pytest
@@ -67,8 +66,6 @@ def wait_for_cluster(machines):
 
 @pytest.fixture(scope="module")
 def deployed(tmp_path_factory):
-    if not os.environ.get("KVTEST_DEPLOY"):
-        pytest.skip("needs KVTEST_DEPLOY=1")
     package = get_package()
     image = image_for(package)
     download(image, ["restic"])

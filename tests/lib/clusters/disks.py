@@ -1,4 +1,5 @@
 """disks.py - clusters whose disks are small, or fail or hang when a test says so (with disk_shim.c)."""
+import contextlib
 import os
 import pathlib
 import shutil
@@ -7,6 +8,15 @@ from kvtest import KVNODE, Cluster
 
 BUILD = pathlib.Path(KVNODE).resolve().parents[1]
 SHIM = BUILD / "tests/libkvdisk.so"
+
+
+def sizes(paths):
+    """Returns the size of each file by its name, unless the node has deleted it meanwhile."""
+    found = {}
+    for path in paths:
+        with contextlib.suppress(FileNotFoundError):
+            found[path.name] = path.stat().st_size
+    return found
 
 
 class ShimCluster(Cluster):
