@@ -45,9 +45,9 @@ with Claims() as t, Cluster(3, args=["--block-lease", "5"]) as c:
         for i in c.nodes():
             corrupt(c, i, 40 * i)
         c.start()
-        c.wait("scrub", "repaired")
+        c.wait("scrub")
         for i in c.nodes():
-            assert "healed" in c.last_log(i)
+            c.wait_logged(i, "healed")
             eq(c.metric(i, "kvnode_blocks_stored_total"), 1)
             eq(c.replica(i, "k"), copy)
 

@@ -114,7 +114,7 @@ def one_redis_dies(t, c):
             c.wait("started", nodes=[2])
             load.goes_on()
     with t.claim("afterwards all three nodes hold the same, and no Redis has unused pieces of values"):
-        c.wait_repaired(load.acked)
+        c.wait_same(list(load.acked), 90, "all three hold what was written")
         for key, value in load.acked.items():
             eq(c.http("GET", f"/kv/{key}", node=2).body, value, key)
         for i in c.nodes():

@@ -165,8 +165,9 @@ def surviving(t, c):
                      if path.is_file() and sample in path.read_bytes())
             pack.write_bytes(pack.read_bytes().replace(sample, bytes(64)))
         c.start()
-        c.wait("scrub", "repaired")
-        assert all(c.repair(i)["healed"] for i in c.nodes())
+        c.wait("scrub")
+        for i in c.nodes():
+            c.wait_logged(i, "healed")
     with t.claim("it outlives the loss of each disk in turn, and a change of the ring"):
         for i in c.nodes():
             c.replace_disk(i)

@@ -186,6 +186,7 @@ def at_the_limit(t):
 
 
 def take_snapshots():
+    """Early, since the nodes measure them in the background."""
     http("PUT", "kept/in-both", PIECE * 4)
     for name, n_pieces in ("first", 1), ("second", 2):
         http("PUT", "kept/own", PIECE * n_pieces)
@@ -212,5 +213,4 @@ with Claims() as claims, Nodes(n=4, fsync="never") as c:
     doors(claims)
     at_the_limit(claims)
     with claims.claim("snapshot list estimates what deleting each would free"):
-        c.wait("snapshots")
-        eq(freed_mib(), {"first": 1, "second": 2})
+        soon(freed_mib, {"first": 1, "second": 2})
