@@ -32,6 +32,14 @@ def create_token(cluster, name, *options):
     return kvctl(cluster, "token", "create", name, *options, text=True).stdout.strip()
 
 
+def backup(cluster, *options):
+    return kvctl(cluster, "backup", "-", *options).stdout
+
+
+def restore(cluster, archive, *options, code=0):
+    return kvctl(cluster, "restore", "-", *options, input=archive, code=code)
+
+
 @contextlib.contextmanager
 def background(cluster, *args, **how):
     """Yields a running kvctl, and kills it if it outlasts the block."""

@@ -10,7 +10,7 @@ import pytest
 from clusters.elastic import owners
 from clusters.kvredis import RedisCluster
 from features.backups import MIB, files_of, tar_of
-from kvctl import kvctl
+from kvctl import backup, kvctl
 
 rng = random.Random(1)
 FILES = {"a": b"first", "dir/image": rng.randbytes(3 * MIB), "dir/small": b"balance: 100", "z": rng.randbytes(2 * MIB)}
@@ -29,10 +29,6 @@ def filled(cluster):
         head += info.tobuf()
     kvctl(cluster, "restore", "-", input=head + tar_of(*FILES.items()))
     return cluster
-
-
-def backup(cluster):
-    return kvctl(cluster, "backup", "-").stdout
 
 
 def check_lacks_only(archive, *lost):

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from features.offsite import keys_of, put, stored
-from kvctl import KVCTL, kvctl
+from kvctl import KVCTL, restore
 from kvtest import wait_until
 
 pytestmark = pytest.mark.parametrize("form", ["gnu", "posix"])
@@ -53,10 +53,6 @@ class Server:
         paths = {str(path.relative_to(self.control)): path for path in self.control.rglob("*")}
         assert set(keys_of(cluster)) == {name + "/" * path.is_dir() for name, path in paths.items()}
         assert stored(cluster) == {name: path.read_bytes() for name, path in paths.items() if path.is_file()}
-
-
-def restore(cluster, archive, *options, code=0):
-    return kvctl(cluster, "restore", "-", *options, input=archive, code=code)
 
 
 @pytest.mark.parametrize("top", ["p", "."])

@@ -11,7 +11,7 @@ import pytest
 
 from clusters.tokens import TokenCluster, bearer
 from features.backups import files_of
-from kvctl import KVCTL, kvctl
+from kvctl import KVCTL, backup, kvctl, restore
 from kvtest import soon
 
 SAVED = ["app.txt", "app/", "app/db", "app/sub/", "app/sub/a", "other/", "other/b"]
@@ -48,14 +48,6 @@ def tar(*names, data=b"old"):
 
 def store(cluster, *names, data=b"old"):
     kvctl(cluster, "restore", "--overwrite", "-", input=tar(*names, data=data))
-
-
-def backup(cluster, *options):
-    return kvctl(cluster, "backup", "-", *options).stdout
-
-
-def restore(cluster, archive, *options, code=0):
-    return kvctl(cluster, "restore", "-", *options, input=archive, code=code)
 
 
 def keys(cluster):

@@ -6,7 +6,7 @@ import tarfile
 import pytest
 
 from features.backups import files_of, tar_of
-from kvctl import kvctl
+from kvctl import backup, kvctl
 
 KEYS = "db", "db-wal", "dir.txt", "dir/a", "dir/sub/b", "dir2/a"
 
@@ -25,10 +25,6 @@ def archive(cluster):
     for key in KEYS:
         cluster.http("PUT", f"/kv/{key}", b"new")
     return cluster.dir / "all.tar"
-
-
-def backup(cluster):
-    return kvctl(cluster, "backup", "-").stdout
 
 
 @pytest.mark.parametrize("source", ["archive", "snapshot"])

@@ -31,11 +31,13 @@ def stored_bytes(c):
 
 
 def live_keys(c):
+    c.wait("repaired")
     return sum(c.status(i)["live_keys"] for i in c.procs)
 
 
 def used_bytes(c):
     """Unlike live_keys(), this counts parts."""
+    c.wait("repaired")
     return c.http("GET", "/usage").json()["bytes"]
 
 
@@ -70,7 +72,7 @@ def uploads(t, c, s3):
         got = s3.get("big/o")
         eq((got.body, got.headers["ETag"], got.headers["x-amz-meta-a"], got.headers["Content-Type"]),
            (WHOLE, multipart_etag(PARTS.values()), "1", "text/plain"))
-        soon(lambda: live_keys(c), 3 * 2)
+        eq(live_keys(c), 3 * 2)
 
     with t.claim("the parts of an object, or of its copy, can be read and listed by their position"):
         s3.copy("big/o", "big/copy")
@@ -130,7 +132,7 @@ def uploads(t, c, s3):
         for key, upload in begun:
             eq(s3.call("DELETE", f"big/{key}", uploadId=upload).status, 204)
             fails(s3.put(f"big/{key}", b"late", uploadId=upload, partNumber=1), 404, "NoSuchUpload")
-        soon(lambda: live_keys(c), 3 * 4)
+        eq(live_keys(c), 3 * 4)
 
     with t.claim("DeleteBucket aborts the bucket's uploads, and no others"):
         before, uploads = used_bytes(c), {}
@@ -140,12 +142,12 @@ def uploads(t, c, s3):
             uploads[path] = c.s3().begin_upload(path)
             send_parts(c, path, uploads[path], {1: b"one", 2: b"two"})
         eq(c.s3().call("DELETE", "doomed").status, 204)
-        soon(lambda: used_bytes(c), before + 6)
+        eq(used_bytes(c), before + 6)
         c.s3().store("doomed")
         eq([texts(c.s3().get(bucket, uploads=""), "Upload/Key") for bucket in ("doomed", "doomed-not")], [[], ["a"]])
         fails(c.s3().put("doomed/a", b"late", uploadId=uploads["doomed/a"], partNumber=3), 404, "NoSuchUpload")
         eq([c.s3().call("DELETE", bucket).status for bucket in ("doomed", "doomed-not")], [204, 204])
-        soon(lambda: used_bytes(c), before)
+        eq(used_bytes(c), before)
 
     with t.claim("a repeated abort removes the parts that have outlived their upload"):
         before, upload = used_bytes(c), s3.begin_upload("big/late")
@@ -156,9 +158,9 @@ def uploads(t, c, s3):
             eq(s3.call("DELETE", "big/late", uploadId=upload).status, 204)
             sender.sendall(b"late")
             eq(answer.readline().split()[1], b"200")
-        soon(lambda: used_bytes(c), before + len(b"late"))
+        eq(used_bytes(c), before + len(b"late"))
         fails(s3.call("DELETE", "big/late", uploadId=upload), 404, "NoSuchUpload")
-        soon(lambda: used_bytes(c), before)
+        eq(used_bytes(c), before)
 
     with t.claim("an abandoned upload expires with its parts"):
         c.restart(5, extra=["--s3-upload-ttl", "3"])  # any speed: an upload that expires too soon is repeated

@@ -54,7 +54,8 @@ def test_multipart_uploads_replace_the_objects_of_a_full_quota(cluster):
         fails(s3.put(key, b"more", uploadId=uploads[key], partNumber=3), 403, "QuotaExceeded")
         assert s3.complete(key, uploads[key], etags[key]).status == 200
         assert s3.get(key).body == part * 2
-    soon(lambda: use(cluster)["box/"][0], 20 * MIB)
+    cluster.wait("repaired", "quotas")
+    assert use(cluster)["box/"][0] == 20 * MIB
 
 
 def test_a_broken_upload_takes_no_room_from_its_retry(cluster):
