@@ -51,6 +51,10 @@ def refusal(c, *args, code=1):
     return kvctl(c, *args, code=code).stderr.decode()
 
 
+def wait_phase(c, i, phase):
+    wait_status(c, i, phase=phase)
+
+
 @contextlib.contextmanager
 def throttled(c):
     """No move of the values of fill() ends within the block."""
