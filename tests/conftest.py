@@ -8,6 +8,7 @@ Each test gets its own nodes on free ports. A failed test's report ends with the
 The programs are those in build/, or in the directory that KVTEST_BUILD names."""
 import contextlib
 import itertools
+import os
 import re
 import signal
 import subprocess
@@ -127,7 +128,8 @@ class Script(pytest.Item):
 
     def runtest(self):
         lines = []
-        with subprocess.Popen([sys.executable, self.path], cwd=kvtest.ROOT, stdin=subprocess.DEVNULL,
+        variables = os.environ | {"PYTHONPATH": ":".join(map(str, self.config.getini("pythonpath")))}
+        with subprocess.Popen([sys.executable, self.path], cwd=kvtest.ROOT, env=variables, stdin=subprocess.DEVNULL,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace") as script:
             try:
                 for line in script.stdout:

@@ -29,6 +29,7 @@ test_env = {
   'KVFS': meson.project_build_root() / 'fs/kvfs',
   'KVCTL': meson.project_build_root() / 'ctl/kvctl',
   'KVFS_FATAL_TRANSITIONS': '1',
+  'PYTHONPATH': ':'.join(meson.current_source_dir() / 'lib', meson.current_source_dir() / 'explore'),
   'KVFS_TEST_SANITIZED': sanitized ? '1' : '',
   'ASAN_OPTIONS': 'abort_on_error=1:detect_leaks=1:quarantine_size_mb=32',
   'UBSAN_OPTIONS': 'halt_on_error=1:print_stacktrace=1',

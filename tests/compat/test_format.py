@@ -1,9 +1,6 @@
 """How nodes agree on the cluster id. Needs no released program."""
 import json
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import owners
 from kvtest import Claims, Cluster, eq
 from mixed import formats, own_status, wait_cluster_id

@@ -1,11 +1,8 @@
 """test_acl.py - POSIX ACLs, the attributes that need privileges, and remounting."""
 import os
-import pathlib
 import shutil
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import KVFS, Claims, Cluster, eq, need_root, not_on, soon, unavailable_on_host, wait_feed
 from platform_marks import AS_USER, fails_on
 from host.users import ALICE, BOB, acting_as, failure

@@ -1,10 +1,7 @@
 """test_append.py - appends through several handles and mounts, and open files that another mount removes or replaces."""
 import os
-import pathlib
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from failures.outages import outage
 from host.files import opened
 from host.users import failure

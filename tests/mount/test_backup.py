@@ -7,7 +7,6 @@ import gzip
 import io
 import json
 import os
-import pathlib
 import random
 import resource
 import signal
@@ -16,12 +15,11 @@ import subprocess
 import sys
 import tarfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.backups import check_one_instant, files_of, paused_backup, tar_of  # noqa: E402
-from kvctl import KVCTL, kvctl  # noqa: E402
-from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
+from features.backups import check_one_instant, files_of, paused_backup, tar_of
+from kvctl import KVCTL, kvctl
+from kvtest import Claims, Cluster, eq, soon, wait_until
 from ports import free_ports
-from clusters.secured import SecuredCluster  # noqa: E402
+from clusters.secured import SecuredCluster
 
 BASE_PORT = free_ports()
 MIB = 1 << 20

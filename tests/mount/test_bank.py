@@ -5,12 +5,9 @@
 """
 import contextlib
 import os
-import pathlib
 import random
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from workloads import bank
 from kvtest import Claims, Cluster, eq, wait_until
 from faultrun.photographer import BANK, BANK_FOLDER, Photographer

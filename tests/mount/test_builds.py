@@ -1,10 +1,7 @@
 """test_builds.py - C projects build in a mount, with make and with meson, and a rebuild compiles only what has changed."""
 import os
-import pathlib
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq
 
 N_UNITS = 12

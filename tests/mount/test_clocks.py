@@ -1,15 +1,12 @@
 """test_clocks.py - wrong clocks neither spoil dates nor lock a client out, and are reported."""
 import email.utils
 import json
-import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.clocks import ERA_US, WallClocks  # noqa: E402
-from kvctl import kvctl  # noqa: E402
+from clusters.clocks import ERA_US, WallClocks
+from kvctl import kvctl
 from kvtest import Claims, Mount, eq, soon, wait_until
-from clusters.tokens import TokenCluster, bearer  # noqa: E402
+from clusters.tokens import TokenCluster, bearer
 
 HOUR, DAY, YEAR = 3600, 86400, 365 * 86400
 

@@ -3,13 +3,10 @@ import contextlib
 import fcntl
 import mmap
 import os
-import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
-from features.keys import get
+from clusters.keys import get
 from kvtest import Claims, Cluster, Threads, eq, meanwhile, mount_metric, soon, wait_feed, wait_until
 from platform_marks import CONTAINER, fails_on
 from host.users import failure

@@ -3,9 +3,9 @@ import os
 
 import pytest
 
+from clusters.elastic import replicated
 from clusters.networked import CLIENT, NetworkedCluster
 from features.compression import MIB, pack_bytes, packs, saved, text, wait_compressed
-from features.keys import replicated
 from kvtest import need_fuse
 
 pytestmark = pytest.mark.root

@@ -2,12 +2,10 @@
 import contextlib
 import json
 import os
-import pathlib
 import re
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from failures.outages import outage
 from kvtest import KVFS, Claims, Cluster, Threads, eq, soon, wait_until

@@ -10,13 +10,13 @@ import subprocess
 import pytest
 
 from clusters.disks import SmallDiskCluster
+from clusters.elastic import replicated
 from clusters.tokens import TokenCluster
 from features.backups import files_of, tar_of
-from features.keys import replicated
 from features.offsite import keys_of, stored
 from features.quotas import set_quota, use
-from features.trees import asking, described, fill, refusal, run
-from kvctl import KVCTL, kvctl
+from features.trees import asking, described, fill, refusal
+from kvctl import KVCTL, kvctl, run
 from kvtest import soon, wait_until
 
 MANY = {f"d{n // 100:02}/sub/{n:04}": b"%d" % n for n in range(3000)}

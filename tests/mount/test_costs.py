@@ -8,9 +8,7 @@ import os
 import pathlib
 import re
 import statistics
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import PausableCluster, TimelessMount, check_costs, check_waste, costs_of, entered
 from host.users import failure
 from kvtest import Claims, eq, following, metric, mount_metric, requests_sent, soon

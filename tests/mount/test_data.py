@@ -4,9 +4,7 @@ import hashlib
 import mmap
 import os
 import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from clusters.elastic import owners
 from host.files import COLLAPSE_RANGE, INSERT_RANGE, KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE, fails, fallocate, opened

@@ -4,17 +4,14 @@ import functools
 import itertools
 import json
 import os
-import pathlib
 import shutil
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Mount, Threads, connect, eq, need_root, soon, wait_feed  # noqa: E402
-from clusters.s3 import OpenS3, texts  # noqa: E402
-from failures.tripwire import Tripwire  # noqa: E402
-from host.users import ALICE, BOB, ROOT, acting_as, failure  # noqa: E402
+from kvctl import kvctl
+from kvtest import Claims, Mount, Threads, connect, eq, need_root, soon, wait_feed
+from clusters.s3 import OpenS3, texts
+from failures.tripwire import Tripwire
+from host.users import ALICE, BOB, ROOT, acting_as, failure
 
 
 def rights(path):

@@ -1,13 +1,10 @@
 """test_dirs.py - directories: large ones, read while they change, and two mounts that create, move and remove at once."""
 import errno
 import os
-import pathlib
 import re
 import subprocess
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from host.directories import Dir
 from host.users import failure
 from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, requests_sent, soon, together, with_steady_feed

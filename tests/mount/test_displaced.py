@@ -1,17 +1,14 @@
 """test_displaced.py - data directories at other addresses: a copy of a cluster, and a cluster that has moved."""
 import contextlib
 import json
-import pathlib
 import socket
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import address, join, refusal, run, status  # noqa: E402
-from kvctl import kvctl  # noqa: E402
-from kvtest import KVFS, Claims, Cluster, Gateway, eq, soon, together, wait_until  # noqa: E402
+from clusters.elastic import address, join, refusal, run, status
+from kvctl import kvctl
+from kvtest import KVFS, Claims, Cluster, Gateway, eq, soon, together, wait_until
 from ports import free_ports
-from clusters.secured import SecuredCluster  # noqa: E402
+from clusters.secured import SecuredCluster
 
 BASE = free_ports()
 NEW_ID = "0123456789abcdef"

@@ -5,11 +5,8 @@ import errno
 import http.client
 import json
 import os
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, soon, wait_feed  # noqa: E402
+from kvtest import Claims, Cluster, eq, soon, wait_feed
 from ports import free_ports
 
 BASE = free_ports()

@@ -1,10 +1,7 @@
 """test_failed_writes.py - no read shows the bytes of a write that has failed, although the kernel's page has them."""
 import errno
 import os
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from host.files import fails
 from kvtest import Claims, Cluster, eq
 

@@ -1,9 +1,6 @@
 """test_failing_disks.py - write errors on the disks of all replicas are an outage, in which a mount keeps its data."""
 import errno
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.disks import ShimCluster
 from failures.outages import error_of
 from kvtest import Claims, eq, soon

@@ -3,14 +3,12 @@ import errno
 import hashlib
 import json
 import os
-import pathlib
 import signal
 import subprocess
 import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.keys import replicated
+from clusters.elastic import replicated
 from host.files import fails
 from kvtest import Claims, Cluster, Threads, eq, not_on, wait_until
 

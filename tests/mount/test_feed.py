@@ -6,10 +6,8 @@ import os
 import pathlib
 import stat
 import subprocess
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import entered
 from failures.outages import error_of, outage
 from host.files import opened

@@ -8,8 +8,8 @@ import time
 import pytest
 
 from clusters.clocks import WallClocks
+from clusters.elastic import replicated
 from clusters.s3 import OpenS3
-from features.keys import replicated
 from host.files import times
 from kvtest import Mount, need_fuse, wait_until
 

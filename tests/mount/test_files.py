@@ -4,14 +4,12 @@ import errno
 import fcntl
 import mmap
 import os
-import pathlib
 import shutil
 import signal
 import stat
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from host.files import COLLAPSE_RANGE, fails, fallocate, opened
 from host.renames import EXCHANGE, NOREPLACE, renameat2
 from kvtest import Claims, Cluster, eq, meanwhile, need_root, together, wait_until

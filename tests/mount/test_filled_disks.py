@@ -7,7 +7,7 @@ import tarfile
 import pytest
 
 from clusters.disks import SmallDiskCluster
-from features.keys import replicated
+from clusters.elastic import replicated
 from host.users import failure
 from kvctl import kvctl
 from kvtest import soon, wait_until

@@ -1,15 +1,12 @@
 """test_gateways.py - three gateways and two mounts on one cluster while a node, and then the Redis of another, is killed
 and returns: no operation fails, nothing is lost, and all of them report which node is down, and since when."""
 import os
-import pathlib
 import subprocess
-import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+from clusters.elastic import replicated
 from clusters.kvredis import RedisCluster
-from features.keys import replicated
 from kvtest import KVFS, Claims, Gateway, connect, eq, wait_until
 from ports import free_ports
 

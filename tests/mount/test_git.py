@@ -1,10 +1,7 @@
 """test_git.py - git works in a mount: clone, commit, branches, stash, worktree, rebase, gc, fsck; and `git status` is clean after each."""
 import os
-import pathlib
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, soon
 
 N_COMMITS, N_FILES = 8, 24

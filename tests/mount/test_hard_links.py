@@ -2,13 +2,10 @@
 import collections
 import fcntl
 import os
-import pathlib
 import random
 import stat
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from faultrun import linked_files
 from kvtest import Claims, Cluster, eq, meanwhile, need_root, soon, together, wait_feed
 from host.renames import EXCHANGE, WHITEOUT, renameat2

@@ -1,13 +1,10 @@
 """test_hard_names.py - unusual keys and file names, written over HTTP and read in the mount, and the other way round."""
 import errno
 import os
-import pathlib
 import random
 import shutil
-import sys
 import urllib.parse
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from host.files import fails
 from kvtest import Claims, Cluster, eq, soon
 

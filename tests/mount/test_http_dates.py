@@ -1,10 +1,8 @@
 """test_http_dates.py - HTTP date conditions follow when a value changed, whatever its mtime is."""
 import os
 import shutil
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, eq, wait_until
 
 

@@ -1,10 +1,7 @@
 """test_identity.py - a descriptor stays with its file, and a path with its name, whatever another mount does."""
 import os
-import pathlib
-import sys
 from concurrent.futures import ThreadPoolExecutor
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from host.files import KEEP_SIZE, PUNCH_HOLE, fallocate
 from kvtest import Claims, Cluster, eq, need_root, soon, wait_feed
 from platform_marks import CONTAINER, fails_on

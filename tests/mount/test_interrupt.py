@@ -8,7 +8,6 @@ import signal
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from failures.outages import outage
 from kvtest import Claims, Cluster, Mount, eq, is_mounted, need_root, not_on, wait_until
 

@@ -6,8 +6,7 @@ import pytest
 
 from features.offsite import keys_of, put
 from features.quotas import use
-from features.trees import run
-from kvctl import kvctl
+from kvctl import kvctl, run
 from kvtest import soon
 
 

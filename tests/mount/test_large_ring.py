@@ -4,12 +4,9 @@ The mounts that are measured have no timers (costs.py), so the counts are exact.
 import itertools
 import json
 import os
-import pathlib
 import shutil
-import sys
 import urllib.request
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters import elastic
 from clusters.costs import TimelessMount, check_costs, costs_of, entered
 from host.users import failure

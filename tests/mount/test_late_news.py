@@ -14,18 +14,17 @@ import sys
 import time
 import unittest.mock
 
-sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / name) for name in ("lib", "explore")]
-import platforms  # noqa: E402
+import platforms
 from features.late_feed import await_reports
 from host.files import append, replace
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, soon, wait_feed  # noqa: E402
-from failures.outages import outage  # noqa: E402
+from kvctl import kvctl
+from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, soon, wait_feed
+from failures.outages import outage
 from ports import free_ports
-from host.renames import EXCHANGE, NOREPLACE, renameat2  # noqa: E402
-from rig import Proxy  # noqa: E402
-from failures.tripwire import Tripwire  # noqa: E402
-from host.users import ALICE, BOB, acting_as, as_file_user, failure  # noqa: E402
+from host.renames import EXCHANGE, NOREPLACE, renameat2
+from rig import Proxy
+from failures.tripwire import Tripwire
+from host.users import ALICE, BOB, acting_as, as_file_user, failure
 
 PORT, PROXY_PORT = free_ports(), free_ports()
 OPTIONS = ["allow_other", "timeout=30"]

@@ -7,9 +7,7 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import KVFS, Claims, Cluster, Gateway, Mount, eq, is_mounted, need_root, wait_until
 
 LIMIT_S = 20

@@ -3,10 +3,8 @@ import collections
 import os
 import pathlib
 import subprocess
-import sys
 import tempfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, need_root
 
 TREE = "mkdir -p src/d; echo one > src/a; ln src/a src/d/b; seq 30000 > src/c; ln -s a src/s\n"

@@ -1,9 +1,6 @@
 """test_listxattr.py - listxattr, which `ls -l` calls for every entry, is answered from the directory listing."""
 import os
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import TimelessMount
 from kvtest import Claims, Cluster, eq, following, requests_sent, wait_until
 

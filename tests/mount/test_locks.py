@@ -2,12 +2,10 @@
 import contextlib
 import errno
 import fcntl
-import pathlib
 import sqlite3
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from host.files import fails
 from kvtest import Claims, Cluster, eq
 

@@ -7,10 +7,8 @@ import pickle
 import socket
 import stat
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from host.directories import Dir
 from host.files import fails, opened
 from kvtest import Claims, Cluster, eq, need_root, soon

@@ -1,17 +1,14 @@
 """test_monitoring.py - the option metrics=, and the alert rules and dashboard against real processes."""
 import json
-import os
 import re
 import shutil
 import ssl
 import subprocess
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import KVFS, ROOT, Claims, eq, metric, request, soon, unavailable_on_host  # noqa: E402
+from kvtest import KVFS, ROOT, Claims, eq, metric, request, soon, unavailable_on_host
 from ports import free_ports
-from features.quotas import set_quota  # noqa: E402
-from clusters.secured import SecuredCluster  # noqa: E402
+from features.quotas import set_quota
+from clusters.secured import SecuredCluster
 
 PORT = free_ports()
 MONITORING = ROOT / "packaging/monitoring"

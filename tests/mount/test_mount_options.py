@@ -4,9 +4,7 @@ import os
 import pathlib
 import shutil
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from failures.outages import error_of
 from host.files import mode_of
 from kvtest import KVFS, Claims, Cluster, eq, need_root, not_on, wait_until

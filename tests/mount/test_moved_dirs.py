@@ -3,12 +3,9 @@ import concurrent.futures
 import contextlib
 import itertools
 import os
-import pathlib
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.keys import keys_below
+from clusters.keys import keys_below
 from kvtest import Claims, Cluster, Mount, Threads, eq, meanwhile, need_root, soon, wait_feed, wait_until
 from host.renames import EXCHANGE, renameat2
 from failures.tripwire import Tripwire

@@ -26,7 +26,7 @@ import time
 
 LIB = pathlib.Path(__file__).resolve().parents[1] / "lib"
 sys.path.insert(0, str(LIB))
-from features.keys import keys_below
+from clusters.keys import keys_below
 from workloads import bank
 from faultrun import linked_files
 from faultrun import moving_files

@@ -9,9 +9,9 @@ import time
 import pytest
 
 import platforms
+from clusters.keys import keys_below
 from failures.outages import outage
 from failures.tripwire import Tripwire
-from features.keys import keys_below
 from features.wire import message
 from host.users import failure
 from kvtest import Mount, Threads, following, soon, wait_feed, wait_until

@@ -1,11 +1,8 @@
 """test_open_flags.py - synchronous writes are stored when they return, and O_APPEND can change after the open."""
 import fcntl
 import os
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.keys import get
+from clusters.keys import get
 from kvtest import Claims, Cluster, eq
 
 

@@ -3,9 +3,7 @@ import json
 import os
 import re
 import subprocess
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from host.users import failure
 from kvtest import KVFS, KVNODE, Claims, Cluster, Gateway, Threads, eq, soon, wait_until
 from ports import free_ports

@@ -11,7 +11,7 @@ import time
 import pytest
 
 import platforms
-from features.keys import get
+from clusters.keys import get
 from kvtest import KVFS, Mount, not_on, soon, wait_feed, wait_until
 from failures.outages import await_calls, error_of, opened, outage, proceed, program
 from failures.tripwire import Tripwire

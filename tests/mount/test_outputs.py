@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from features.keys import get
+from clusters.keys import get
 from kvtest import KVFS, Mount, soon, wait_until
 from failures.outages import error_of, opened, program
 from failures.restarts import LIMIT_S, crash

@@ -5,10 +5,8 @@ import os
 import pathlib
 import re
 import sqlite3
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.keys import replicated
+from clusters.elastic import replicated
 from host.files import fails
 from kvtest import Claims, Cluster, eq, wait_until
 

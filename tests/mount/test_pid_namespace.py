@@ -4,10 +4,8 @@ import os
 import pathlib
 import signal
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.keys import get
+from clusters.keys import get
 from kvtest import Claims, Cluster, Mount, eq, need_root, wait_feed
 
 LIMIT_S = 30

@@ -1,9 +1,7 @@
 """test_programs.py - everyday programs do the same in a mount as in a local directory: same output, same trees."""
 import os
-import pathlib
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, need_root
 from workloads.twins import Twins
 

@@ -2,12 +2,9 @@
 import errno
 import mmap
 import os
-import pathlib
 import random
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from host.files import KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE, fallocate
 from kvtest import Claims, Cluster, eq
 

@@ -5,9 +5,9 @@ import random
 import pytest
 
 import platforms
+from clusters.elastic import replicated
 from clusters.secured import SecuredCluster
 from failures.outages import await_calls, outage, proceed, program
-from features.keys import replicated
 from kvtest import Cluster, Threads
 
 MIB, PAGE = 1 << 20, 4096

@@ -1,12 +1,8 @@
 """test_read_one.py - mounts with read=one: reads cost less, may be outdated, and work without a quorum. No update is lost."""
 import os
-import pathlib
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import throttled
-from features.keys import replicated
+from clusters.elastic import replicated, throttled
 from host.files import append
 from host.users import failure
 from kvtest import KVFS, Claims, Cluster, cost, eq, wait_feed, wait_until

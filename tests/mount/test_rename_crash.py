@@ -1,14 +1,11 @@
 """test_rename_crash.py - moves that are interrupted; moves by two mounts at once."""
 import errno
 import os
-import pathlib
 import random
 import subprocess
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.keys import keys_below
+from clusters.keys import keys_below
 from kvtest import Claims, Cluster, eq, soon, together, wait_until
 
 N = int(os.environ.get("RENAME_FILES", "120"))

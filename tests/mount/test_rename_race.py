@@ -1,13 +1,10 @@
 """test_rename_race.py - two mounts rename the same names, or one renames what the other writes."""
 import errno
 import os
-import pathlib
 import subprocess
-import sys
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.keys import keys_below
+from clusters.keys import keys_below
 from kvtest import Claims, Cluster, eq, together, wait_until
 
 ROUNDS = int(os.environ.get("RENAME_ROUNDS", "8"))

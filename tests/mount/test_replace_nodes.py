@@ -3,15 +3,12 @@ import contextlib
 import fcntl
 import functools
 import os
-import pathlib
 import random
 import subprocess
-import sys
 import tarfile
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import CHANGE_LIMIT_S, fill, join, names, numbers, refusal, run, throttled, wait_phase
+from clusters.elastic import CHANGE_LIMIT_S, fill, join, names, numbers, refusal, run, throttled, wait_status
 from host.users import failure
 from kvctl import kvctl
 from kvtest import Claims, Gateway, cost, eq, meanwhile, soon, wait_until
@@ -72,7 +69,7 @@ def replace_nodes(load):
         kvctl(c, "cert", name, "localhost")
     with throttled(c):
         run(c, "node", "add", *join(c, 4, 5, 6), "--no-wait")
-        wait_phase(c, 1, "moving")
+        wait_status(c, 1, phase="moving")
         load.wait()
         assert is_locked(b.path / "lock")
     run(c, "ring", "status", "--wait")

@@ -13,7 +13,7 @@ import subprocess
 import pytest
 
 import kvtest
-from features.keys import get
+from clusters.keys import get
 from kvctl import kvctl
 from kvtest import KVFS, SHORT_TIMEOUT, SHORT_TIMEOUT_S, soon, wait_until
 from failures.outages import await_calls, error_of, opened, outage, proceed, program

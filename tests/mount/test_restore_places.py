@@ -10,9 +10,9 @@ import tarfile
 
 import pytest
 
+from clusters.keys import delete, get, put_each
 from clusters.tokens import TokenCluster
 from features.backups import tar_of
-from features.keys import delete, get, put
 from features.offsite import keys_of
 from features.offsite_fixtures import empty_repository, one_node, own_repository  # noqa: F401
 from kvctl import KVCTL, kvctl
@@ -63,10 +63,10 @@ def test_one_file_is_not_restored_through_a_symlink(cluster, mount, save, option
 
 
 def test_a_file_is_not_hidden_by_a_restored_directory(cluster, save):
-    put(cluster, "d/x/f")
+    put_each(cluster, "d/x/f")
     restore = save()
     delete(cluster, "d/x/f")
-    put(cluster, "d/x")
+    put_each(cluster, "d/x")
     assert "'d/x' is a file" in os.fsdecode(restore("--path=d/x/f", "--overwrite", code=1).stderr)
     eq(keys_of(cluster), ["d/x"])
     restore("--path=d", "--delete")
@@ -74,10 +74,10 @@ def test_a_file_is_not_hidden_by_a_restored_directory(cluster, save):
 
 
 def test_a_restored_file_is_not_hidden_by_a_directory(cluster, save):
-    put(cluster, "d/x", "d/y")
+    put_each(cluster, "d/x", "d/y")
     restore = save()
     delete(cluster, "d/x")
-    put(cluster, "d/x/new")
+    put_each(cluster, "d/x/new")
     if save.kind != "snapshot":
         restore("--path=d", code=5)
         assert "refused 'd/x'" in os.fsdecode(restore("--path=d", "--overwrite", code=1).stderr)
@@ -89,7 +89,7 @@ def test_a_restored_file_is_not_hidden_by_a_directory(cluster, save):
 @pytest.mark.parametrize("value", [b"", b"text"])
 @pytest.mark.parametrize("lost", [["d/x"], ["d/x/f"], ["d/x", "d/x/f"]])
 def test_a_backup_brings_back_the_hidden_key_that_it_had(cluster, save, lost, value):
-    put(cluster, "d/x", "d/x/f", value=value)
+    put_each(cluster, "d/x", "d/x/f", value=value)
     restore = save()
     delete(cluster, *lost)
     restore("--path=d", code=0 if save.kind == "snapshot" or len(lost) == 2 else 5)
@@ -97,7 +97,7 @@ def test_a_backup_brings_back_the_hidden_key_that_it_had(cluster, save, lost, va
 
 
 def test_a_file_is_withdrawn_if_delete_leaves_its_directory(cluster):
-    put(cluster, "x/uncovered")
+    put_each(cluster, "x/uncovered")
     done = kvctl(cluster, "restore", "-", "--delete", "--json", input=tar_of(("x", b"file"), ("y", b"")), code=1)
     assert b"refused 'x'" in done.stderr
     eq([json.loads(done.stdout)[field] for field in ("keys", "refused")], [1, 1])
@@ -144,7 +144,7 @@ def test_a_file_that_is_continued_from_another_volume_is_refused(cluster, tmp_pa
     (tmp_path / "d/big").write_bytes(whole := random.randbytes(600_000))
     (tmp_path / "d/last").write_text("last")
     tar("--format=gnu", "--sort=name", "-M", "-L400", "-c", "-f1.tar", "-f2.tar", "d", cwd=tmp_path)
-    put(cluster, "d/big", value=whole)
+    put_each(cluster, "d/big", value=whole)
     kvctl(cluster, "restore", "--overwrite", tmp_path / "1.tar", code=1)
     for command in ["verify"], ["restore"], ["restore", "--overwrite"]:
         assert b"'d/big': it is continued" in kvctl(cluster, *command, tmp_path / "2.tar", code=1).stderr
@@ -183,9 +183,9 @@ def test_a_later_member_replaces_a_hard_link_of_the_same_run(cluster, tmp_path):
 
 
 def test_a_backup_with_renamed_members_stores_nothing(cluster):
-    put(cluster, "team/a")
+    put_each(cluster, "team/a")
     saved, renamed = kvctl(cluster, "backup", "--prefix=team/", "-").stdout, io.BytesIO()
-    put(cluster, "team/a", value=b"live")
+    put_each(cluster, "team/a", value=b"live")
     with tarfile.open(fileobj=io.BytesIO(saved)) as old, \
             tarfile.open(fileobj=renamed, mode="w", format=tarfile.PAX_FORMAT) as new:
         for member in old:
@@ -200,7 +200,7 @@ def test_a_backup_with_renamed_members_stores_nothing(cluster):
 
 @pytest.mark.parametrize("block", [10240, 1 << 20, 999])
 def test_a_backup_may_be_padded_with_zeros(cluster, tmp_path, block):
-    put(cluster, "d/a", "d/b", value=b"the text")
+    put_each(cluster, "d/a", "d/b", value=b"the text")
     saved = kvctl(cluster, "backup", "-").stdout
     (tmp_path / "padded").write_bytes(padded := saved + bytes(-len(saved) % block))
     delete(cluster, "d/a", "d/b")

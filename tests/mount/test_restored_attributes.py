@@ -2,17 +2,14 @@
 import io
 import json
 import os
-import pathlib
 import random
 import subprocess
-import sys
 import tarfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, eq, need_root, soon  # noqa: E402
-from clusters.s3 import MIB, OpenS3, crc32, md5_etag  # noqa: E402
-from host.users import ALICE, BOB  # noqa: E402
+from kvctl import kvctl
+from kvtest import Claims, eq, need_root, soon
+from clusters.s3 import MIB, OpenS3, crc32, md5_etag
+from host.users import ALICE, BOB
 
 rng = random.Random(1)
 SIZES = 0, 20, 1000, 60_000, 100_000, 3 * MIB

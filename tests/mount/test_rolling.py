@@ -3,10 +3,8 @@ import contextlib
 import http.client
 import os
 import select
-import sys
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, Gateway, connect, eq, request, wait_until
 from ports import free_ports
 

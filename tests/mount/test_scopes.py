@@ -1,14 +1,12 @@
 """test_scopes.py - mounts with prefix and read-only tokens."""
 import fcntl
 import os
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from features import standby, wire
 from host.users import failure
-from kvctl import kvctl  # noqa: E402
+from kvctl import kvctl
 from kvtest import Claims, cost, eq, soon
-from clusters.tokens import TokenCluster  # noqa: E402
+from clusters.tokens import TokenCluster
 
 
 def mount(name):

@@ -2,12 +2,9 @@
 
 The mount's clock stands still during a read, because on a busy machine it would ask a second replica."""
 import os
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import PausableMount
-from features.keys import replicated
+from clusters.elastic import replicated
 from kvtest import Claims, Cluster, eq, wait_feed, wait_until
 
 MIB = 1 << 20

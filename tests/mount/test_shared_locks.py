@@ -4,7 +4,6 @@ import errno
 import fcntl
 import json
 import os
-import pathlib
 import resource
 import signal
 import socket
@@ -14,7 +13,6 @@ import subprocess
 import sys
 from fcntl import F_RDLCK, F_UNLCK, F_WRLCK, LOCK_EX, LOCK_NB, LOCK_SH, LOCK_UN, flock, lockf
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from failures.outages import error_of
 from kvtest import Claims, Cluster, Threads, connect, cost, eq, soon, wait_until

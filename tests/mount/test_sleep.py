@@ -1,9 +1,6 @@
 """A mount that is suspended for longer than a block lease keeps what only it refers to, until it unmounts."""
 import os
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, soon, wait_until
 from faultrun.large_files import version_bytes
 from ports import free_ports

@@ -15,7 +15,8 @@ import pytest
 
 import kvtest
 from clusters import elastic, s3
-from features.keys import put, replicated
+from clusters.elastic import replicated
+from clusters.keys import put
 from kvctl import KVCTL, kvctl
 from kvtest import KVNODE, Threads, meanwhile, wait_until
 from clusters.machines import Wire, enter_net
@@ -151,7 +152,7 @@ def test_copies_succeed_in_both_directions(make_cluster, name):
     case = CASES[name]
     cluster = make_cluster(case.kind, wires=case.wire and {CLIENT: case.wire})
     for key in "lock", *(f"listed-{i}/entry" for i in range(N_DIRECTORIES)):
-        put(cluster, key, value=b"")
+        put(cluster, key, b"")
     other = cluster.mount("other")
     for node in NODES:
         cluster.machines.limit(node, case.mbit)
@@ -174,7 +175,7 @@ def test_an_outage_fails_a_transfer_within_the_timeout(cluster, stack, direction
             pass
 
     data = os.urandom(32 * MIB)
-    put(cluster, "read", value=data)
+    put(cluster, "read", data)
     fd = os.open(cluster.mount_on_client().path / direction, os.O_RDWR | os.O_CREAT)
     stack.callback(error_of, os.close, fd)
     stack.callback(cluster.mounts[0].kill9)  # or it would try to flush
@@ -186,7 +187,7 @@ def test_an_outage_fails_a_transfer_within_the_timeout(cluster, stack, direction
 
 def test_a_lock_waits_for_the_slow_flush_that_an_outage_has_put_off(cluster):
     data = os.urandom(3 * MIB)
-    put(cluster, "locked", value=b"")
+    put(cluster, "locked", b"")
     mount = cluster.mount_on_client(["timeout=2", "writeback=60", "lock_lease=60"])
     cluster.machines.limit(CLIENT, 3)
     with open(mount.path / "locked", "r+b", 0) as first, open(mount.path / "locked", "r+b", 0) as second:
@@ -205,7 +206,7 @@ def test_a_lock_waits_for_the_slow_flush_that_an_outage_has_put_off(cluster):
 def test_files_that_open_fetches_cross_the_link_once(cluster, mbit, queue_ms):
     values = [os.urandom(MIB) for _ in range(8)]
     for i, data in enumerate(values):
-        put(cluster, str(i), value=data)
+        put(cluster, str(i), data)
     mount = cluster.mount_on_client()
     kvtest.wait_feed(mount.path, len(NODES))
     cluster.machines.limit(CLIENT, mbit, queue_ms)
@@ -224,7 +225,7 @@ def test_values_come_from_the_near_replicas(make_cluster):
     data = os.urandom(60_000)
     keys = list(itertools.islice(filter(is_far_first, (f"{i}-file" for i in itertools.count())), 30))
     for key in keys:
-        put(cluster, key, value=data)
+        put(cluster, key, data)
     replicated(cluster, *keys)
     before = cluster.machines.bytes_carried("node-3")
     for key in keys:
@@ -239,7 +240,7 @@ def test_a_node_behind_a_slow_link_catches_up(cluster, disk):
     if disk == "wiped":
         cluster.wipe(3)
     for key, data in values.items():
-        put(cluster, key, value=data)
+        put(cluster, key, data)
     cluster.machines.limit("node-3", 20)
     before = cluster.machines.bytes_carried("node-3")
     cluster.start(3, wait=False)
@@ -261,7 +262,7 @@ def test_a_gateway_works_behind_a_slow_link(cluster, stack, interface):
         return http(method, f"/kv/{key}", body)
 
     written, existing = os.urandom(20 * MIB), os.urandom(20 * MIB)
-    put(cluster, "bucket/existing", value=existing)
+    put(cluster, "bucket/existing", existing)
     gateway = stack.enter_context(subprocess.Popen(
         [*cluster.machines[CLIENT].prefix(), KVNODE, "--config", cluster.config_path,
          "--gateway", f"127.0.0.1:{GATEWAY_PORT}", "--s3", f"127.0.0.1:{S3_PORT}"]))
@@ -283,7 +284,7 @@ def test_backup_and_restore_work_behind_a_slow_link(cluster):
 
     values = {"large": os.urandom(16 * MIB), **{f"small-{i}": os.urandom(MIB // 8) for i in range(48)}}
     for key, data in values.items():
-        put(cluster, key, value=data)
+        put(cluster, key, data)
     run_on_client("backup")
     for key in values:
         assert cluster.http("DELETE", f"/kv/{key}").status in (200, 204)
@@ -303,7 +304,7 @@ def test_a_long_append_and_another_writer_take_turns(cluster):
 
     # Random bytes, since text would be compressed, and cross the link at once.
     records, lines = [os.urandom(150_001).replace(b"\n", b" ") for _ in range(36)], []
-    put(cluster, "log", value=b"")
+    put(cluster, "log", b"")
     cluster.machines.limit(CLIENT, 10)
     mount = cluster.mount_on_client()
     writer = Threads(1, append_all)
@@ -349,7 +350,7 @@ def test_a_rename_brings_each_new_replica_one_copy_before_the_record(make_cluste
 @soak
 def test_a_prefix_token_does_not_upload_to_each_replica(make_cluster):
     cluster = make_cluster(SecuredNetworkedCluster)
-    put(cluster, "team/first", value=b"")
+    put(cluster, "team/first", b"")
     token = cluster.dir / "team.token"
     token.write_bytes(kvctl(cluster, "token", "create", "team", "--prefix", "team/").stdout)
     cluster.machines.limit(CLIENT, 20)
@@ -368,7 +369,7 @@ def test_a_full_quota_is_reported_as_such(cluster):
             os.fsync(file)
 
     data = os.urandom(16 * MIB)
-    put(cluster, "team/first", value=b"")
+    put(cluster, "team/first", b"")
     set_quota(cluster, "team/", "--bytes=8M")
     mount = cluster.mount_on_client()
     assert error_of(write, "refused") == errno.EDQUOT

@@ -5,15 +5,13 @@ import random
 import shutil
 import stat
 import subprocess
-import sys
 import urllib.parse
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.backups import MIB, tar_of  # noqa: E402
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, cost, eq, need_root, soon, wait_feed  # noqa: E402
-from clusters.tokens import TokenCluster  # noqa: E402
-from host.users import ALICE, BOB, acting_as, failure  # noqa: E402
+from features.backups import MIB, tar_of
+from kvctl import kvctl
+from kvtest import Claims, cost, eq, need_root, soon, wait_feed
+from clusters.tokens import TokenCluster
+from host.users import ALICE, BOB, acting_as, failure
 
 rng = random.Random(1)
 LARGE = rng.randbytes(5 * MIB + 3)

@@ -1,10 +1,8 @@
 """test_sqlite.py - sqlite3 works in a mount, also when it or the mount is killed in the middle of a transaction."""
-import pathlib
 import sqlite3
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq
 
 N_ROWS, PER_TRANSACTION = 10000, 500

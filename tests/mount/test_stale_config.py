@@ -1,12 +1,9 @@
 """test_stale_config.py - clients find their cluster, and no other, from an outdated or wrong cluster.json."""
 import contextlib
 import json
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters import elastic  # noqa: E402
-from kvtest import Claims, Cluster, Gateway, connect, eq, soon  # noqa: E402
+from clusters import elastic
+from kvtest import Claims, Cluster, Gateway, connect, eq, soon
 from ports import free_ports
 
 PORT = free_ports()

@@ -1,16 +1,13 @@
 """test_tls_rotation.py - an open cluster is secured and its CA replaced while a mount keeps writing."""
 import json
-import pathlib
 import re
 import socket
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvctl import kvctl  # noqa: E402
-from kvtest import KVFS, Claims, Mount, eq, meanwhile, read_all, request, soon, wait_until  # noqa: E402
-from clusters.secured import SecuredCluster  # noqa: E402
+from kvctl import kvctl
+from kvtest import KVFS, Claims, Mount, eq, meanwhile, read_all, request, soon, wait_until
+from clusters.secured import SecuredCluster
 
 
 def reloading(logs, change):

@@ -4,12 +4,9 @@ Rounds are counted as in test_costs.py: with one node each is one message, and t
 Messages that are sent ahead are not awaited, and go out with only some of the operations."""
 import errno
 import os
-import pathlib
 import statistics
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.costs import TimelessMount, check_costs, check_waste, entered
 from features.writebehind import barrier
 from host.files import fails

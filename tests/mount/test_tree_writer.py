@@ -12,9 +12,9 @@ from features.backups import tar_of
 from features.moves import mover
 from features.offsite import keys_of, put, stored
 from features.quotas import set_quota, use
-from features.trees import asking, refusal, run
+from features.trees import asking, refusal
 from host.users import ALICE, BOB, acting_as, failure
-from kvctl import kvctl
+from kvctl import kvctl, run
 from kvtest import soon
 
 pytestmark = pytest.mark.root

@@ -3,13 +3,10 @@ directories are shared."""
 import errno
 import json
 import os
-import pathlib
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.keys import replicated
+from clusters.elastic import replicated
 from features.writebehind import barrier
 from host.files import fails, opened, times
 from kvtest import Claims, Cluster, connect, eq, need_root, soon, together

@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
+from clusters.keys import delete, put_each
 from clusters.tokens import TokenCluster
 from features.backups import tar_of
-from features.keys import delete, put
 from features.offsite import keys_of, stored
 from features.trees import asking, described, fill
 from kvctl import kvctl
@@ -60,10 +60,10 @@ def test_missing_links_a_name_only_to_an_unchanged_file(cluster, mount):
 
 
 def test_missing_hides_nothing_that_the_snapshot_did_not(cluster):
-    put(cluster, "was-file", "was-dir/a", "both", "both/a", "pair", "pair/a", "plain")
+    put_each(cluster, "was-file", "was-dir/a", "both", "both/a", "pair", "pair/a", "plain")
     kvctl(cluster, "snapshot", "create", "s")
     delete(cluster, "was-file", "was-dir/a", "both", "pair/a", "plain")
-    put(cluster, "was-file/a", "was-dir")
+    put_each(cluster, "was-file/a", "was-dir")
     done = restore(cluster, "--missing", code=1)
     assert (done["created"], done["refused"]) == (3, 2)
     assert keys_of(cluster) == ["both", "both/a", "pair", "pair/a", "plain", "was-dir", "was-file/a"]
@@ -75,7 +75,7 @@ def test_missing_keeps_what_is_created_while_it_asks(cluster, mount):
     kvctl(cluster, "snapshot", "create", "s")
     delete(cluster, "a", "b")
     with asking(cluster, "snapshot", "restore", "s", "--missing") as process:
-        put(cluster, "a", value=b"newer")
+        put_each(cluster, "a", value=b"newer")
     assert process.returncode == 0
     assert (stored(cluster)["a"], stored(cluster)["b"]) == (b"newer", b"old")
 
@@ -119,9 +119,9 @@ def test_into_restores_beside_the_original(cluster, mount, make_mount, save):
 
 
 def test_into_skips_existing_keys_and_refuses_bad_places(cluster, save):
-    put(cluster, "d/a", "d/b", "k" * 4090)
+    put_each(cluster, "d/a", "d/b", "k" * 4090)
     run = save()
-    put(cluster, "back/d/a", "back/d/extra", "file", value=b"newer")
+    put_each(cluster, "back/d/a", "back/d/extra", "file", value=b"newer")
     assert b"existing keys skipped" in run("--prefix=d/", "--into=back", code=5).stderr
     assert stored(cluster, "back/d/") == {"a": b"newer", "b": b"old", "extra": b"newer"}
     assert b"'file' is a file" in run("--prefix=d/", "--into=file", code=1).stderr
@@ -131,9 +131,9 @@ def test_into_skips_existing_keys_and_refuses_bad_places(cluster, save):
 
 
 def test_into_confines_delete(cluster):
-    put(cluster, "d/a")
+    put_each(cluster, "d/a")
     archive = kvctl(cluster, "backup", "-").stdout
-    put(cluster, "d/new", "back/d/new", "back-up")
+    put_each(cluster, "d/new", "back/d/new", "back-up")
     kvctl(cluster, "restore", "-", "--into=back", "--delete", input=archive)
     assert keys_of(cluster) == ["back-up", "back/d/a", "d/a", "d/new"]
 

@@ -4,9 +4,7 @@ import os
 import pathlib
 import select
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, Cluster, eq, need_root, not_on, unavailable, wait_until
 
 CLONE_NEWNS = 0x20000

@@ -9,8 +9,8 @@ import subprocess
 
 import pytest
 
+from clusters.keys import put_each
 from clusters.s3 import SecuredS3
-from features.keys import put
 from features.trees import described, fill
 from host.users import acting_as
 from kvctl import KVCTL, kvctl
@@ -107,21 +107,21 @@ def test_two_commands_find_and_undo_an_rm_r(cluster, mount_as, s3):
 
 
 def test_a_key_that_another_has_deleted_since_stays_deleted(cluster, mount):
-    put(cluster, "d%20'%C3%A4/a", "d%20'%C3%A4/b")
+    put_each(cluster, "d%20'%C3%A4/a", "d%20'%C3%A4/b")
     kvctl(cluster, "snapshot", "create", "s")
     folder = mount.path / "d 'ä"
     run("rm", folder / "a", folder / "b")
-    put(cluster, "d%20'%C3%A4/b")
+    put_each(cluster, "d%20'%C3%A4/b")
     assert cluster.http("DELETE", "/kv/d%20'%C3%A4/b").status == 204
     shell(kvctl(cluster, "deletions").stdout.decode().splitlines()[-1])
     assert [entry["key"] for entry in cluster.http("GET", "/kv").json()["keys"] if entry["size"]] == ["d 'ä/a"]
 
 
 def test_the_restore_tells_of_keys_that_are_newer_than_the_snapshot(cluster, mount):
-    put(cluster, "old")
+    put_each(cluster, "old")
     assert b"no such deletion" in kvctl(cluster, "deletions").stdout
     kvctl(cluster, "snapshot", "create", "s")
-    put(cluster, "new")
+    put_each(cluster, "new")
     run("rm", mount.path / "old", mount.path / "new")
     [found] = ask(cluster, "deletions")["runs"]
     done = kvctl(cluster, "snapshot", "restore", "s", "--deleted-by", found["run"], code=5)
@@ -173,10 +173,10 @@ def test_a_reader_that_removes_a_deleted_link_hides_nobody(cluster, mount_as):
 
 
 def test_http_s3_kvctl_and_expiry_are_named(cluster, mount, s3):
-    put(cluster, "one", "many/a", "many/b", "from", "onto", "box/one", "box/several", "linked")
+    put_each(cluster, "one", "many/a", "many/b", "from", "onto", "box/one", "box/several", "linked")
     os.link(mount.path / "linked", mount.path / "link")
     kvctl(cluster, "snapshot", "create", "s", "--prefix", "extra/")
-    put(cluster, "extra/k", "brief?ttl=1")
+    put_each(cluster, "extra/k", "brief?ttl=1")
     kvctl(cluster, "snapshot", "restore", "s", "--prefix", "extra/")
     for method, path in [("DELETE", "/kv/one"), ("DELETE", "/kv/link"), ("DELETE", "/kv?prefix=many/"),
                          ("POST", "/kv/onto?move_from=from")]:
@@ -193,7 +193,7 @@ def test_http_s3_kvctl_and_expiry_are_named(cluster, mount, s3):
 
 
 def test_the_log_outlasts_a_restart_and_a_node_that_is_down_is_named(cluster, mount_as):
-    put(cluster, "a%1Bb")
+    put_each(cluster, "a%1Bb")
     (mount_as("m").path / "a\x1bb").unlink()
     soon(lambda: [b"a%1Bb" in cluster.http("GET", "/activity/log", node=i).body for i in (1, 2, 3)], [True] * 3)
     cluster.stop(1, 2, 3)

@@ -2,11 +2,8 @@
 import contextlib
 import errno
 import os
-import pathlib
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from failures.outages import error_of
 from kvtest import Claims, Cluster, eq, soon, wait_until
 from faultrun.large_files import version_bytes

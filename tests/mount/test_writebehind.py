@@ -3,12 +3,9 @@
 The mount has a long `writeback`, so that only barriers store."""
 import fcntl
 import os
-import pathlib
 import re
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvctl import kvctl
 from kvtest import KVFS, Claims, eq, following, meanwhile, soon, wait_until, with_steady_feed
 from clusters.costs import entered

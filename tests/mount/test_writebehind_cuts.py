@@ -1,13 +1,9 @@
 """test_writebehind_cuts.py - snapshots and backups hold whole batches, while a mount stores them back to back."""
-import pathlib
-import sys
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.backups import files_of  # noqa: E402
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, eq, meanwhile, need_fuse, wait_until  # noqa: E402
-from clusters.tokens import TokenCluster  # noqa: E402
-from features.writebehind import barrier  # noqa: E402
+from features.backups import files_of
+from kvctl import kvctl
+from kvtest import Claims, eq, meanwhile, need_fuse, wait_until
+from clusters.tokens import TokenCluster
+from features.writebehind import barrier
 
 N_FILES = 100
 N_CUTS = 3

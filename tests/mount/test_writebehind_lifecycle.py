@@ -2,14 +2,11 @@
 signals and kills. WRITEBEHIND_KILLS sets the number of kills, and KVTEST_SEED their moments."""
 import json
 import os
-import pathlib
 import random
 import signal
 import socket
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import platforms
 from failures.crashes import Git, Rsync, Tar
 from failures.outages import outage

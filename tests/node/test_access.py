@@ -1,15 +1,12 @@
 """test_access.py - every route and replica message against every kind of token."""
 import contextlib
-import os
 import re
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from features import wire  # noqa: E402
-from kvctl import kvctl  # noqa: E402
-from kvtest import ROOT, Claims, connect, eq, request, soon  # noqa: E402
+from features import wire
+from kvctl import kvctl
+from kvtest import ROOT, Claims, connect, eq, request, soon
 from ports import free_ports
-from clusters.tokens import TokenCluster, bearer, new_token  # noqa: E402
+from clusters.tokens import TokenCluster, bearer, new_token
 
 BASE = free_ports()
 PUBLIC = ["--public", "pub/"]

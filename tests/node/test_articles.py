@@ -6,14 +6,11 @@ test_quorum.py, gateways and mounts under load in tests/mount/test_gateways.py.
 import bisect
 import contextlib
 import json
-import os
 import resource
 import subprocess
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.keys import list_keys
-from kvtest import KVFS, KVNODE, Claims, Cluster, Gateway, Threads, connect, eq, request, wait_until  # noqa: E402
+from kvtest import KVFS, KVNODE, Claims, Cluster, Gateway, Threads, connect, eq, request, wait_until
 from ports import free_ports
 
 BASE = free_ports()

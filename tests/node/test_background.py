@@ -1,14 +1,11 @@
 """Background work keeps up with the clients, and leaves them their room: tombstones, and snapshots on small disks."""
-import pathlib
 import random
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features.backups import tar_of  # noqa: E402
-from clusters.disks import SmallDiskCluster  # noqa: E402
-from clusters.elastic import owners, refusal, status  # noqa: E402
-from kvctl import kvctl, run  # noqa: E402
-from kvtest import Claims, Cluster, eq, need_root, soon  # noqa: E402
+from features.backups import tar_of
+from clusters.disks import SmallDiskCluster
+from clusters.elastic import owners, refusal, status
+from kvctl import kvctl, run
+from kvtest import Claims, Cluster, eq, need_root, soon
 from ports import free_ports
 
 BASE = free_ports()

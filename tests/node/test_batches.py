@@ -1,14 +1,11 @@
 """test_batches.py - batches of replica messages at real nodes and stores."""
-import os
 import struct
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from features import wire  # noqa: E402
-from clusters.disks import ShimCluster  # noqa: E402
-from kvtest import Claims, eq  # noqa: E402
+from features import wire
+from clusters.disks import ShimCluster
+from kvtest import Claims, eq
 from ports import free_ports
-from clusters.tokens import TokenCluster  # noqa: E402
+from clusters.tokens import TokenCluster
 
 BASE = free_ports()
 MAGIC = b"BKV\1"

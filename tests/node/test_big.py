@@ -1,10 +1,8 @@
 """test_big.py - large values (132 MiB, or 1 GiB with KVTEST_BIG=1) are streamed through nodes."""
 import hashlib
 import os
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, Gateway, Threads, connect, eq, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Gateway, Threads, connect, eq, wait_until
 
 SIZE = 1 << 30 if os.environ.get("KVTEST_BIG") else 132 << 20  # staged parts are joined every 128 MiB
 MIB = 1 << 20

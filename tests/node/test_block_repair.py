@@ -1,11 +1,8 @@
 """test_block_repair.py - nodes catch up on, repair, recover and collect the blocks of a value."""
 # Needs real time: uploads must end within a lease of five seconds, which then expires.
-import os
 import random
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, eq, wait_until
 
 BLOCK = 32 << 10
 VALUE = random.Random(1).randbytes(6 << 20)

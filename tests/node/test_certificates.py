@@ -1,17 +1,14 @@
 """test_certificates.py - kvctl init and cert, operators' own certificates, and the errors for bad ones."""
 import json
-import pathlib
 import shutil
 import ssl
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.stand_ins import serving
-from kvctl import kvctl, run  # noqa: E402
-from kvtest import Claims, eq, has, wait_until  # noqa: E402
-from clusters.secured import SecuredCluster  # noqa: E402
+from kvctl import kvctl, run
+from kvtest import Claims, eq, has, wait_until
+from clusters.secured import SecuredCluster
 
 LOCALHOST = "subjectAltName=DNS:localhost"
 CA = "basicConstraints=critical,CA:TRUE"

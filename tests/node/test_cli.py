@@ -8,10 +8,8 @@ import pathlib
 import signal
 import socket
 import subprocess
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import KVNODE, Claims, Cluster, Threads, connect, eq, request, wait_until  # noqa: E402
+from kvtest import KVNODE, Claims, Cluster, Threads, connect, eq, request, wait_until
 from ports import free_ports
 
 BASE = free_ports()

@@ -1,10 +1,8 @@
 """test_degraded.py - a healthy majority serves reads, and a 503 names the replica set that has none."""
 import os
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.disks import SmallDiskCluster
-from kvtest import Claims, Cluster, eq, need_root  # noqa: E402
+from kvtest import Claims, Cluster, eq, need_root
 from ports import free_ports
 
 BASE = free_ports()

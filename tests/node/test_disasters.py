@@ -8,15 +8,13 @@ import pathlib
 import re
 import shutil
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.clocks import WallClocks  # noqa: E402
-from kvctl import KVCTL, create_token, kvctl, run  # noqa: E402
-from kvtest import KVNODE, ROOT, Claims, eq, soon, unavailable, wait_until  # noqa: E402
+from clusters.clocks import WallClocks
+from kvctl import KVCTL, create_token, kvctl, run
+from kvtest import KVNODE, ROOT, Claims, eq, soon, unavailable, wait_until
 from ports import free_ports
-from clusters.secured import SecuredCluster  # noqa: E402
+from clusters.secured import SecuredCluster
 
 PORT = free_ports()
 PAGE = (ROOT / "docs/operations/disasters.md").read_text()

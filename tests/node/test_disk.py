@@ -10,14 +10,12 @@ import os
 import random
 import shutil
 import subprocess
-import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from clusters.disks import BUILD, ShimCluster  # noqa: E402
+from clusters.disks import BUILD, ShimCluster
 from kvctl import run
-from kvtest import Claims, Cluster, eq, flip_bit, meanwhile, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, eq, flip_bit, meanwhile, wait_until
 
 POWER = BUILD / "tests/test_power"
 CUTS = int(os.environ.get("DISK_CUTS", "2"))

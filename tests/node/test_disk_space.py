@@ -1,17 +1,14 @@
 """test_disk_space.py - a full cluster says so and can be administered, and deleted values free their space."""
 import contextlib
 import os
-import pathlib
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.disks import SmallDiskCluster, sizes  # noqa: E402
-from clusters.elastic import join, throttled  # noqa: E402
-from features import wire  # noqa: E402
-from kvctl import kvctl, run  # noqa: E402
-from clusters.kvredis import RedisCluster  # noqa: E402
-from kvtest import Claims, Cluster, connect, eq, soon, unavailable, wait_until  # noqa: E402
+from clusters.disks import SmallDiskCluster, sizes
+from clusters.elastic import join, throttled
+from features import wire
+from kvctl import kvctl, run
+from clusters.kvredis import RedisCluster
+from kvtest import Claims, Cluster, connect, eq, soon, unavailable, wait_until
 from ports import free_ports
 
 BASE = free_ports()

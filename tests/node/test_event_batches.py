@@ -1,11 +1,8 @@
 """test_event_batches.py - requests are answered even if a server thread finds exactly 128 of them ready at once."""
 import contextlib
-import pathlib
 import resource
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, connect, eq, request, unavailable  # noqa: E402
+from kvtest import Claims, Cluster, connect, eq, request, unavailable
 
 N_CONNECTIONS = 8 * 128  # libmicrohttpd deals them out to its eight threads by descriptor
 

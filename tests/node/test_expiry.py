@@ -1,17 +1,14 @@
 """test_expiry.py - keys that expire: over HTTP, in backups and snapshots, amid faults, and on each store."""
 import datetime
 import json
-import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters import elastic  # noqa: E402
+from clusters import elastic
 from clusters.clocks import ClockedCluster
 from clusters.keys import list_keys, watching
-from kvctl import kvctl  # noqa: E402
-from clusters.kvredis import RedisCluster  # noqa: E402
-from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
+from kvctl import kvctl
+from clusters.kvredis import RedisCluster
+from kvtest import Claims, Cluster, eq, soon, wait_until
 from ports import free_ports
 
 BASE = free_ports()

@@ -5,13 +5,11 @@ import os
 import random
 import re
 import signal
-import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from clusters.disks import SmallDiskCluster, sizes  # noqa: E402
-from kvtest import Claims, Threads, connect, eq, need_root, wait_until  # noqa: E402
+from clusters.disks import SmallDiskCluster, sizes
+from kvtest import Claims, Threads, connect, eq, need_root, wait_until
 
 SIZE = 60_000  # of a value: about the largest that is stored in the database's tables
 FLUSHED = 18 << 20  # a larger table comes from a compaction, not from a flush

@@ -1,12 +1,8 @@
 """test_hidden_keys.py - a key that holds up a move or a recovery is named only to those who may list it."""
-import pathlib
-import sys
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import numbers  # noqa: E402
+from clusters.elastic import numbers
 from kvctl import run
-from kvtest import Claims, eq, wait_until  # noqa: E402
-from clusters.tokens import TokenCluster  # noqa: E402
+from kvtest import Claims, eq, wait_until
+from clusters.tokens import TokenCluster
 
 SECRET = "private/salaries"
 PATHS = ["/health", "/ready", "/status", "/status/node-1", "/status/node-2", "/status/node-3", "/ring", "/layout",

@@ -1,10 +1,7 @@
 """test_http_clients.py - what URL encoders, browsers, proxies and load balancers need from a node."""
-import os
 import re
-import sys
 from urllib.parse import quote, urlencode
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, eq, raw, wait_until
 from ports import free_ports
 

@@ -1,11 +1,7 @@
 """test_idle_tokens.py - tokens in a cluster so large that idle nodes let their copies of the table expire."""
-import pathlib
-import sys
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, eq  # noqa: E402
-from clusters.tokens import TokenCluster  # noqa: E402
+from kvctl import kvctl
+from kvtest import Claims, eq
+from clusters.tokens import TokenCluster
 
 
 def statuses(c):

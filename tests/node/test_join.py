@@ -1,11 +1,8 @@
 """Which member a kvnode is: --join, stale and edited files, lost disks, removal and new addresses."""
 import contextlib
 import json
-import pathlib
 import random
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.disks import sizes
 from clusters.elastic import CHANGE_LIMIT_S, address, check_placement, join, numbers, status, wait_status
 from clusters.keys import create_all

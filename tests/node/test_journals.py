@@ -1,12 +1,8 @@
 """test_journals.py - nodes replay the batches that a write-behind mount has committed and abandoned."""
-import pathlib
-import sys
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from features import wire  # noqa: E402
-from kvctl import kvctl  # noqa: E402
-from clusters.kvredis import RedisCluster  # noqa: E402
-from kvtest import Claims, eq, soon, wait_until  # noqa: E402
+from features import wire
+from kvctl import kvctl
+from clusters.kvredis import RedisCluster
+from kvtest import Claims, eq, soon, wait_until
 from ports import free_ports
 
 BASE = free_ports()

@@ -1,15 +1,12 @@
 """test_key_operations.py - copy, move and deletion by prefix over HTTP."""
 import base64
-import pathlib
 import random
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.keys import tar_of_links
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, eq, metric, together, wait_until  # noqa: E402
+from kvctl import kvctl
+from kvtest import Claims, eq, metric, together, wait_until
 from ports import free_ports
-from clusters.tokens import TokenCluster, bearer  # noqa: E402
+from clusters.tokens import TokenCluster, bearer
 
 BASE = free_ports()
 LARGE = random.Random(1).randbytes(3 << 20)

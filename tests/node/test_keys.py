@@ -1,11 +1,9 @@
 """test_keys.py - unusual keys and sizes over HTTP: paths are decoded exactly once, nothing is normalised or cut."""
 import base64
 import os
-import sys
 import urllib.parse
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, connect, eq  # noqa: E402
+from kvtest import Claims, Cluster, connect, eq
 
 MAX = 64 << 20
 

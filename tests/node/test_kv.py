@@ -1,10 +1,7 @@
 """test_kv.py - the HTTP interface of /kv: values, conditions, ranges, appends, listings and errors."""
-import os
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, Threads, connect, eq, raw, request  # noqa: E402
+from kvtest import Claims, Cluster, Threads, connect, eq, raw, request
 
 REPORT_WAIT_S = 0.1  # how long a PUT waits for the replicas beyond its quorum
 

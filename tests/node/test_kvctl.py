@@ -4,13 +4,10 @@ import datetime
 import functools
 import itertools
 import json
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.stand_ins import json_handler, serving
-from kvctl import kvctl, run  # noqa: E402
-from kvtest import Claims, Cluster, eq, soon  # noqa: E402
+from kvctl import kvctl, run
+from kvtest import Claims, Cluster, eq, soon
 from ports import free_ports
 
 BASE_PORT = free_ports()

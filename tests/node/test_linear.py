@@ -1,12 +1,9 @@
 """test_linear.py - the judge of fault runs (linear.py) tells linearizable histories from others."""
 import itertools
 import os
-import pathlib
 import random
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from kvtest import Claims, eq
 from faultrun.linear import NEVER, Op, judge
 

@@ -1,19 +1,16 @@
 """test_links.py - hard links over HTTP, for tokens, and in backups. A restore makes the links."""
 import json
 import os
-import pathlib
 import random
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.keys import tar_of_links, watching
-from features import wire  # noqa: E402
-from features.backups import files_of  # noqa: E402
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, eq, wait_until  # noqa: E402
+from features import wire
+from features.backups import files_of
+from kvctl import kvctl
+from kvtest import Claims, eq, wait_until
 from ports import free_ports
-from clusters.tokens import TokenCluster, bearer  # noqa: E402
+from clusters.tokens import TokenCluster, bearer
 
 BASE = free_ports()
 LARGE = random.Random(1).randbytes(3 << 20)

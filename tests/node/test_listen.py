@@ -1,9 +1,5 @@
 """test_listen.py - which address a node binds, and what it says about it."""
-import os
-import sys
-
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, eq, need_root, request, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, eq, need_root, request, wait_until
 from ports import free_ports
 
 BASE = free_ports()

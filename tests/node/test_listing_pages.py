@@ -3,11 +3,9 @@ import base64
 import concurrent.futures
 import os
 import random
-import sys
 import urllib.parse
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, eq, meanwhile  # noqa: E402
+from kvtest import Claims, Cluster, eq, meanwhile
 
 SEED = int(os.environ.get("KVTEST_SEED", random.SystemRandom().randrange(1 << 30)))
 WALKS = int(os.environ.get("KVTEST_LISTING_WALKS", "12"))

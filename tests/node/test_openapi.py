@@ -3,12 +3,10 @@ import http.client
 import json
 import pathlib
 import re
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, eq  # noqa: E402
+from kvtest import Claims, eq
 from ports import free_ports
-from clusters.tokens import TokenCluster, bearer  # noqa: E402
+from clusters.tokens import TokenCluster, bearer
 
 BASE = free_ports()
 ROUTES = pathlib.Path(__file__).resolve().parents[2] / "node/routes"

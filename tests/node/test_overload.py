@@ -8,12 +8,10 @@ import pathlib
 import resource
 import select
 import socket
-import sys
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.keys import start_download
-from kvtest import Claims, Cluster, Threads, connect, eq, read_all, request, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Threads, connect, eq, read_all, request, wait_until
 from ports import free_ports
 
 BASE = free_ports()

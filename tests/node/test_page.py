@@ -1,18 +1,16 @@
 """test_page.py [DIR] - the status page in headless Chromium. Saves screenshots in DIR, if given."""
-import os
 import pathlib
 import re
 import sys
 import time
 import urllib.parse
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from host.browser import DOWN, ENTER, LIMIT_S, TAB, chromium  # noqa: E402
-from clusters.elastic import fill, join, throttled  # noqa: E402
-from kvctl import kvctl, run  # noqa: E402
-from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
+from host.browser import DOWN, ENTER, LIMIT_S, TAB, chromium
+from clusters.elastic import fill, join, throttled
+from kvctl import kvctl, run
+from kvtest import Claims, Cluster, eq, soon, wait_until
 from ports import free_ports
-from clusters.secured import SecuredCluster  # noqa: E402
+from clusters.secured import SecuredCluster
 
 BASE = free_ports()
 NAMES, STATES = "#keys th", "#nodes .state"

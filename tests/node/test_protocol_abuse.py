@@ -5,10 +5,8 @@ import re
 import resource
 import select
 import socket
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, Threads, connect, eq, raw, request, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Threads, connect, eq, raw, request, wait_until
 
 HOST = b"Host: localhost\r\n"
 

@@ -2,12 +2,10 @@
 import http.client
 import os
 import resource
-import sys
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.keys import list_keys
-from kvtest import Claims, Cluster, Threads, connect, eq, request, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Threads, connect, eq, request, wait_until
 
 
 def works(c, node, tag):

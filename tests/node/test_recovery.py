@@ -4,13 +4,11 @@ import http.client
 import json
 import os
 import re
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.elastic import numbers, owners
 from clusters.keys import put
 from kvctl import run
-from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Threads, connect, eq, meanwhile, wait_until
 from ports import free_ports
 
 BASE = free_ports()

@@ -3,13 +3,11 @@ import http.client
 import os
 import signal
 import subprocess
-import sys
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from features.backups import check_one_instant  # noqa: E402
-from clusters.kvredis import RedisCluster  # noqa: E402
-from kvtest import STOP_LIMIT_S, Claims, Threads, eq, wait_until  # noqa: E402
+from features.backups import check_one_instant
+from clusters.kvredis import RedisCluster
+from kvtest import STOP_LIMIT_S, Claims, Threads, eq, wait_until
 from ports import free_ports
 
 BASE = free_ports()

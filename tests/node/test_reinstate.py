@@ -1,9 +1,5 @@
 """test_reinstate.py - the way back after nodes were started on empty directories by mistake."""
-import os
-import sys
-
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, eq  # noqa: E402
+from kvtest import Claims, Cluster, eq
 
 
 def unmount(c, i):

@@ -2,13 +2,10 @@
 import contextlib
 import fcntl
 import os
-import pathlib
 import struct
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Cluster, eq, need_programs, need_root, unavailable  # noqa: E402
+from kvtest import Claims, Cluster, eq, need_programs, need_root, unavailable
 
 FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
 KEYS = [f"k{i}" for i in range(20)]

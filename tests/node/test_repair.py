@@ -1,10 +1,8 @@
 """test_repair.py - replicas that differ become the same again, even if nobody reads the keys."""
 import os
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.keys import put
-from kvtest import Claims, Cluster, eq, meanwhile, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, eq, meanwhile, wait_until
 from ports import free_ports
 
 BASE = free_ports()

@@ -1,14 +1,11 @@
 """test_replicas.py - where keys are stored: /replicas, /replica/{key}, --no-forward, gateways, differing rings."""
 import contextlib
 import json
-import os
 import socket
-import sys
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.keys import list_keys
-from kvtest import Claims, Cluster, Gateway, eq, soon, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Gateway, eq, soon, wait_until
 from ports import free_ports
 
 BASE = free_ports()

@@ -1,10 +1,7 @@
 """Nodes that come back at another address, after their removal, or with an empty store."""
 import json
-import pathlib
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import address, join, status, wait_status
 from kvctl import kvctl, run
 from kvtest import Claims, Cluster, eq

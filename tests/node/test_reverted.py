@@ -1,16 +1,13 @@
 """test_reverted.py - nodes that are put back to an old copy of their data directory."""
-import pathlib
 import shutil
 import struct
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.keys import list_keys
-from features import wire  # noqa: E402
-from clusters.elastic import check_placement, fill, join, wait_status  # noqa: E402
+from features import wire
+from clusters.elastic import check_placement, fill, join, wait_status
 from kvctl import run
-from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, eq, wait_until
 from ports import free_ports
 
 BASE = free_ports()

@@ -1,12 +1,9 @@
 """kvctl node, ring and config on real nodes: plans, refusals, and changes that meet failures."""
 import json
 import os
-import pathlib
 import pty
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.elastic import (CHANGE_LIMIT_S, address, check_placement, fill, join, numbers, owners, refusal, status,
                               throttled, wait_status)
 from clusters.stand_ins import json_handler, serving

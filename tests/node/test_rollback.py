@@ -2,12 +2,10 @@
 import os
 import shutil
 import struct
-import sys
 import tempfile
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.keys import create_all
-from kvtest import Claims, Cluster, eq, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, eq, wait_until
 from ports import free_ports
 
 BASE = free_ports()

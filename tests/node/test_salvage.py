@@ -1,15 +1,12 @@
 """test_salvage.py - kvctl backup --without-quorum, and what status says when most machines are gone."""
 import json
-import pathlib
 import random
-import sys
 import tarfile
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import fill, owners  # noqa: E402
+from clusters.elastic import fill, owners
 from clusters.keys import put_all
-from kvctl import kvctl, run  # noqa: E402
-from kvtest import Claims, Cluster, eq, together  # noqa: E402
+from kvctl import kvctl, run
+from kvtest import Claims, Cluster, eq, together
 from ports import free_ports
 
 BASE = free_ports()

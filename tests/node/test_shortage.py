@@ -1,15 +1,12 @@
 """test_shortage.py - a store works again by itself after a passing shortage, or the loss of values/."""
 import errno
-import os
 import shutil
 import socket
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from clusters.disks import ShimCluster  # noqa: E402
-from kvtest import Claims, Cluster, Threads, eq, unavailable  # noqa: E402
+from clusters.disks import ShimCluster
+from kvtest import Claims, Cluster, Threads, eq, unavailable
 from ports import free_ports
 
 BASE = free_ports()

@@ -3,14 +3,11 @@
 All clients run at once, so that the 60 s inactivity limit is waited for only once.
 """
 import concurrent.futures
-import os
 import select
 import socket
-import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import Claims, Cluster, eq, read_all
 
 VALUE = bytes(range(256)) * (5 << 12)  # 5 MiB

@@ -1,12 +1,9 @@
 """test_slow_disk.py - a node whose disk is slow with large values still answers small requests."""
 import contextlib
 import http.client
-import os
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from clusters.disks import ShimCluster  # noqa: E402
-from kvtest import Claims, Gateway, Threads, connect, eq, wait_until  # noqa: E402
+from clusters.disks import ShimCluster
+from kvtest import Claims, Gateway, Threads, connect, eq, wait_until
 
 FILE = 300_000  # bytes of a value that is stored in a file of its own
 STAGED = 9 << 20  # bytes of a value that is staged in several batches

@@ -1,11 +1,9 @@
 """test_slow_dns.py - host names work when a lookup takes longer than the connect timeout."""
 import os
 import pathlib
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from clusters.kvredis import RedisCluster  # noqa: E402
-from kvtest import KVNODE, Claims, Cluster, Mount, eq  # noqa: E402
+from clusters.kvredis import RedisCluster
+from kvtest import KVNODE, Claims, Cluster, Mount, eq
 from ports import free_ports
 
 BASE = free_ports()

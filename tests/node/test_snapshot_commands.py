@@ -1,23 +1,20 @@
 """kvctl snapshot, and snapshots over HTTP: their contents, errors, schedule and space, and what they survive."""
 import base64
 import os
-import pathlib
 import random
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.clocks import ClockedCluster
-from features import wire  # noqa: E402
-from features.backups import MIB, files_of, paused_backup, tar_of  # noqa: E402
-from clusters.disks import SmallDiskCluster  # noqa: E402
-from clusters.elastic import join, refusal  # noqa: E402
-from kvctl import kvctl, problems, run  # noqa: E402
-from clusters.kvredis import RedisCluster  # noqa: E402
-from kvtest import Claims, Cluster, eq, soon, wait_until  # noqa: E402
+from features import wire
+from features.backups import MIB, files_of, paused_backup, tar_of
+from clusters.disks import SmallDiskCluster
+from clusters.elastic import join, refusal
+from kvctl import kvctl, problems, run
+from clusters.kvredis import RedisCluster
+from kvtest import Claims, Cluster, eq, soon, wait_until
 from ports import free_ports
-from clusters.tokens import TokenCluster  # noqa: E402
+from clusters.tokens import TokenCluster
 
 BASE = free_ports()
 rng = random.Random(1)

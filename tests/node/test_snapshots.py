@@ -1,11 +1,8 @@
 """test_snapshots.py - on every store, a download outlives its value, and an append costs what it adds."""
 import contextlib
-import os
 import pathlib
 import random
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from clusters.kvredis import RedisCluster
 from kvtest import Claims, Cluster, connect, eq, wait_until
 from ports import free_ports

@@ -1,10 +1,6 @@
 """test_status.py - what /status, /status/{id}, /ring and /metrics report, and the page's static files."""
-import os
-import sys
-
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvctl import kvctl, run  # noqa: E402
-from kvtest import ROOT, Claims, Cluster, eq, soon  # noqa: E402
+from kvctl import kvctl, run
+from kvtest import ROOT, Claims, Cluster, eq, soon
 from ports import free_ports
 
 BASE = free_ports()

@@ -5,13 +5,11 @@ import pathlib
 import socket
 import ssl
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, Gateway, Threads, eq, read_all, request, wait_until  # noqa: E402
+from kvctl import kvctl
+from kvtest import Claims, Gateway, Threads, eq, read_all, request, wait_until
 from ports import free_ports
-from clusters.secured import SecuredCluster  # noqa: E402
+from clusters.secured import SecuredCluster
 
 PORT = free_ports()
 

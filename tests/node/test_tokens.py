@@ -2,13 +2,11 @@
 import json
 import os
 import subprocess
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvctl import kvctl, run  # noqa: E402
-from kvtest import Claims, Threads, connect, eq, meanwhile, need_root, soon  # noqa: E402
+from kvctl import kvctl, run
+from kvtest import Claims, Threads, connect, eq, meanwhile, need_root, soon
 from ports import free_ports
-from clusters.tokens import TokenCluster, bearer, new_token  # noqa: E402
+from clusters.tokens import TokenCluster, bearer, new_token
 
 BASE = free_ports()
 

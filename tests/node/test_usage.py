@@ -1,14 +1,11 @@
 """test_usage.py - kvctl du and the counters of quotas equal a listing, whatever happens to nodes and ring."""
-import pathlib
 import random
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.elastic import join, owners, refusal  # noqa: E402
-from kvctl import kvctl, run  # noqa: E402
-from clusters.kvredis import RedisCluster  # noqa: E402
-from kvtest import Claims, eq, soon  # noqa: E402
-from features.quotas import by_prefix, du, set_quota, total, use  # noqa: E402
+from clusters.elastic import join, owners, refusal
+from kvctl import kvctl, run
+from clusters.kvredis import RedisCluster
+from kvtest import Claims, eq, soon
+from features.quotas import by_prefix, du, set_quota, total, use
 
 PREFIXES = "", "a/", "a/in/", "b/"
 sizes, rng = {}, random.Random(1)

@@ -3,15 +3,12 @@ import base64
 import contextlib
 import http.client
 import json
-import os
 import resource
 import socket
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
-from kvtest import Claims, Cluster, Threads, connect, eq, request, unavailable, wait_until  # noqa: E402
+from kvtest import Claims, Cluster, Threads, connect, eq, request, unavailable, wait_until
 from ports import free_ports
 
 BASE = free_ports()

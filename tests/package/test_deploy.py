@@ -11,7 +11,6 @@ import shutil
 import sys
 import tempfile
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from containers import download, run
 from deployment import (ADDRESSES, MOUNT_CLIENT, MOUNT_NODES, START_NODES, blocks_of, deployment, execute, follow,
                         get_package, image_for)

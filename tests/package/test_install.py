@@ -3,10 +3,8 @@ import os
 import pathlib
 import re
 import subprocess
-import sys
 import tempfile
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../lib"))
 from kvtest import KVNODE, ROOT, Claims, Cluster, eq, need_root, unavailable
 from ports import free_ports
 

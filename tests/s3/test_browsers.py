@@ -2,16 +2,13 @@
 import contextlib
 import json
 import os
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.stand_ins import BlankPage, serving
-from host.browser import chromium  # noqa: E402
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, eq, soon  # noqa: E402
+from host.browser import chromium
+from kvctl import kvctl
+from kvtest import Claims, eq, soon
 from ports import free_ports
-from clusters.s3 import MIB, OpenS3, SecuredS3, b64, crc32, fails, md5_etag, texts  # noqa: E402
+from clusters.s3 import MIB, OpenS3, SecuredS3, b64, crc32, fails, md5_etag, texts
 
 BASE = free_ports()
 PAGE_PORT, DRIVER_PORT = BASE + 18, BASE + 19

@@ -5,15 +5,12 @@ KVTEST_AWS selects another aws CLI than Debian's.
 import contextlib
 import hashlib
 import os
-import pathlib
 import random
 import shutil
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, Threads, eq, need_fuse, soon, wait_until  # noqa: E402
-from clusters.s3 import MIB, OpenS3, SecuredS3, enter_own_network  # noqa: E402
+from kvtest import Claims, Threads, eq, need_fuse, soon, wait_until
+from clusters.s3 import MIB, OpenS3, SecuredS3, enter_own_network
 
 AWS = os.environ.get("KVTEST_AWS") or shutil.which("aws", path="/usr/bin") or "aws"
 

@@ -3,16 +3,13 @@ import email.utils
 import errno
 import gzip
 import os
-import pathlib
 import stat
 import struct
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, eq, need_fuse, need_root, request, soon, together  # noqa: E402
-from clusters.s3 import OpenS3, fails, md5_etag, texts  # noqa: E402
-from features.writebehind import barrier  # noqa: E402
+from kvtest import Claims, eq, need_fuse, need_root, request, soon, together
+from clusters.s3 import OpenS3, fails, md5_etag, texts
+from features.writebehind import barrier
 
 ACCESS_ACL, DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"
 CAP_NET_RAW = struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0)

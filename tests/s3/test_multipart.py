@@ -1,16 +1,13 @@
 """test_multipart.py - multipart uploads on a ring with more nodes than replicas; S3 in the older formats."""
 import hashlib
 import os
-import pathlib
 import socket
-import sys
 import zlib
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 from clusters.keys import list_keys
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, eq, soon, together  # noqa: E402
-from clusters.s3 import MIB, OpenS3, b64, crc32, fails, md5_etag, texts  # noqa: E402
+from kvctl import kvctl
+from kvtest import Claims, eq, soon, together
+from clusters.s3 import MIB, OpenS3, b64, crc32, fails, md5_etag, texts
 
 PARTS = {1: os.urandom(5 * MIB), 7: os.urandom(5 * MIB), 10000: b"the end"}
 WHOLE = b"".join(PARTS.values())

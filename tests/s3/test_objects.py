@@ -1,16 +1,13 @@
 """test_objects.py - buckets and objects, beside /kv and a mount of the same keys."""
 import hashlib
 import os
-import pathlib
 import re
 import socket
 import stat
-import sys
 from urllib.parse import unquote_to_bytes
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, eq, need_fuse, raw, read_all, soon, together  # noqa: E402
-from clusters.s3 import MIB, OpenS3, b64, crc32, fails, md5_etag, texts  # noqa: E402
+from kvtest import Claims, eq, need_fuse, raw, read_all, soon, together
+from clusters.s3 import MIB, OpenS3, b64, crc32, fails, md5_etag, texts
 
 NINE = b"123456789"
 CHECKSUMS_OF_NINE = {  # the CRCs are their catalogue's check values

@@ -2,15 +2,12 @@
 import contextlib
 import errno
 import os
-import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvctl import kvctl, run  # noqa: E402
-from kvtest import Claims, eq, metric, need_fuse, soon  # noqa: E402
-from features.quotas import by_prefix, du, set_quota, use  # noqa: E402
-from clusters.s3 import MIB, Client, ServesS3, fails  # noqa: E402
-from clusters.tokens import TokenCluster  # noqa: E402
+from kvctl import kvctl, run
+from kvtest import Claims, eq, metric, need_fuse, soon
+from features.quotas import by_prefix, du, set_quota, use
+from clusters.s3 import MIB, Client, ServesS3, fails
+from clusters.tokens import TokenCluster
 
 PIECE = os.urandom(MIB)
 

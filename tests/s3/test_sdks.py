@@ -6,11 +6,9 @@ The JavaScript SDK is tried if NODE_PATH is the node_modules that has it.
 import os
 import pathlib
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvtest import Claims, eq, unavailable  # noqa: E402
-from clusters.s3 import MIB, SecuredS3, enter_own_network  # noqa: E402
+from kvtest import Claims, eq, unavailable
+from clusters.s3 import MIB, SecuredS3, enter_own_network
 
 HERE = pathlib.Path(__file__).resolve().parent
 PYTHON = os.environ.get("KVTEST_BOTO3", "/usr/bin/python3")

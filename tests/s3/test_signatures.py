@@ -2,15 +2,12 @@
 import contextlib
 import email.utils
 import os
-import pathlib
 import re
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from kvctl import kvctl  # noqa: E402
-from kvtest import Claims, eq  # noqa: E402
-from clusters.s3 import Client, SecuredS3, crc32, fails, texts  # noqa: E402
+from kvctl import kvctl
+from kvtest import Claims, eq
+from clusters.s3 import Client, SecuredS3, crc32, fails, texts
 
 
 def signatures(t, c, s3):

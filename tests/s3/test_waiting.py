@@ -1,15 +1,12 @@
 """test_waiting.py - what a client sees while it waits: 100 Continue, and the blanks of a slow operation."""
 import contextlib
 import os
-import pathlib
 import socket
-import sys
 from urllib.parse import quote
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-from clusters.disks import ShimCluster  # noqa: E402
-from kvtest import Answer, Claims, connect, eq, read_all  # noqa: E402
-from clusters.s3 import MIB, OpenS3, crc32, fails, list_of_parts, texts  # noqa: E402
+from clusters.disks import ShimCluster
+from kvtest import Answer, Claims, connect, eq, read_all
+from clusters.s3 import MIB, OpenS3, crc32, fails, list_of_parts, texts
 
 DECLARATION = b'<?xml version="1.0" encoding="UTF-8"?>'
 PART = os.urandom(5 * MIB + 1)  # so the next part is copied, not shared

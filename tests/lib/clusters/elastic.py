@@ -51,10 +51,6 @@ def refusal(c, *args, code=1):
     return kvctl(c, *args, code=code).stderr.decode()
 
 
-def wait_phase(c, i, phase):
-    wait_status(c, i, phase=phase)
-
-
 @contextlib.contextmanager
 def throttled(c):
     """No move of the values of fill() ends within the block."""
@@ -78,6 +74,18 @@ def fill(c, node=1):
 
 def owners(c, key):
     return numbers(c.http("GET", f"/replicas/{key}", node=min(c.procs)).json()["replicas"])
+
+
+def replicated(c, *keys):
+    """Waits for the repair, and checks that all replicas of each key have the same copy, or none. Returns its bytes."""
+    c.wait("repaired")
+    values = []
+    for key in keys:
+        first, *others = (c.replica(i, key) for i in owners(c, key))
+        assert first[0] in (200, 404), key
+        eq(others, [first] * len(others), key)
+        values.append(first[2])
+    return values
 
 
 def check_placement(c, values):

@@ -32,6 +32,36 @@ def list_keys(c, query="", **how):
     return [entry["key"] for entry in c.http("GET", f"/kv?{query}" if query else "/kv", **how).json()["keys"]]
 
 
+def get(c, key):
+    return c.http("GET", f"/kv/{key}").body
+
+
+def put_each(c, *keys, value=b"old"):
+    put_all(c, dict.fromkeys(keys, value))
+
+
+def delete(c, *keys):
+    for key in keys:
+        eq(c.http("DELETE", f"/kv/{key}").status, 204)
+
+
+def entries(c, prefix="", node=1):
+    """Returns all pages of a listing."""
+    found, after = [], ""
+    while after is not None:
+        response = c.http("GET", f"/kv?prefix={prefix}&limit=1000&start_after={after}", node=node)
+        assert response.status == 200, response
+        page = response.json()
+        found += page["keys"]
+        after = page.get("next")
+    return found
+
+
+def keys_below(c, prefix="", node=1):
+    """Returns the keys without the prefix."""
+    return [entry["key"].removeprefix(prefix) for entry in entries(c, prefix, node)]
+
+
 def check_heals(c, i, key, value):
     """A read of the node's damaged copy makes it repair that."""
     with contextlib.suppress(OSError, http.client.HTTPException):  # the node breaks off the response at the damage

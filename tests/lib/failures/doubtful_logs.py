@@ -1,22 +1,13 @@
 """doubtful_logs.py - damages the last log record of a node, which may have been acknowledged."""
-import contextlib
-import http.client
-
-from features.keys import replicated
+from clusters.elastic import replicated
+from clusters.keys import create_all
 from kvtest import wait_until
 
 KEYS = [f"key-{i}" for i in range(20)]
 
 
-def health(cluster, node):
-    with contextlib.suppress(OSError, http.client.HTTPException):
-        return cluster.http("GET", "/health", node=node).body.decode()
-    return ""
-
-
 def fill(cluster):
-    for key in KEYS:
-        assert cluster.http("PUT", f"/kv/{key}", b"old").status == 201
+    create_all(cluster, dict.fromkeys(KEYS, b"old"))
     replicated(cluster, *KEYS)
 
 

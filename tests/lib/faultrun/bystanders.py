@@ -9,7 +9,7 @@ import threading
 import time
 from xml.etree import ElementTree
 
-from features.keys import entries
+from clusters.keys import entries
 from kvtest import Threads, eq, soon, wait_until
 from clusters.s3 import MIB, Client, md5_etag, texts
 from features.watching import Watch

@@ -1,6 +1,6 @@
 """late_feed.py - mounts that hear late of what others have changed."""
 import rig
-from features.keys import get
+from clusters.keys import get
 from kvtest import Mount, following, soon
 from ports import free_ports
 

@@ -1,7 +1,6 @@
 """trees.py - a directory with one of each kind of file, and what a faithful copy keeps of it."""
 import contextlib
 import hashlib
-import json
 import os
 import random
 import stat
@@ -45,10 +44,6 @@ def described(top):
         if stat.S_ISREG(st.st_mode):
             found[name] += [st.st_nlink, hashlib.sha256(path.read_bytes()).hexdigest()]
     return found
-
-
-def run(cluster, *args, **how):
-    return json.loads(kvctl(cluster, "--json", *args, **how).stdout)
 
 
 def refusal(cluster, *args, code=1, **how):

@@ -3,8 +3,8 @@ import mmap
 import os
 import random
 
+from clusters.elastic import replicated
 from clusters.networked import CLIENT
-from features.keys import replicated
 
 PAGE, BLOCK = 4096, 32768
 FILE_LEN = 24 << 20
