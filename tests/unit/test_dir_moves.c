@@ -56,7 +56,7 @@ static bool move_while(struct world *w, unsigned n, int (*work)(struct worker *k
 {
     bool began;
 
-    *k = (struct worker){.w = w, .work = work, .call = {work_in_thread, k}};
+    *k = (struct worker){.w = w, .work = work, .call = {.fn = work_in_thread, .arg = k}};
     for (const char *const *key =
              (const char *const[]){"d/", "d/f", "d/g", "d/sub/", "d/sub/x", NULL};
          *key != NULL; key++)
@@ -342,7 +342,7 @@ static void a_directory_that_moves_is_seen_whole_and_can_be_changed(void **state
 static void who_waits_for_a_move_can_be_stopped(void **state)
 {
     struct world *w = *state;
-    struct worker k = {.w = w, .work = make_dir, .call = {work_in_thread, &k}};
+    struct worker k = {.w = w, .work = make_dir, .call = {.fn = work_in_thread, .arg = &k}};
     struct dir_move move;
 
     put(w, "d/");

@@ -1180,7 +1180,7 @@ static void *open_to_write(void *arg)
 static void a_file_that_is_opened_while_it_is_truncated_by_path_can_be_changed(void **state)
 {
     struct world *w = *state;
-    struct opening o = {.m = &w->a, .call = {open_to_write, &o}};
+    struct opening o = {.m = &w->a, .call = {.fn = open_to_write, .arg = &o}};
     unsigned n_calls;
 
     mounted_put(&w->a, "f", "1111");
@@ -1202,7 +1202,7 @@ static void a_file_that_is_opened_while_it_is_truncated_by_path_can_be_changed(v
 static void a_time_that_is_set_while_a_file_is_stored_stays(void **state)
 {
     struct world *w = *state;
-    struct timing t = {.m = &w->a, .call = {set_time, &t}};
+    struct timing t = {.m = &w->a, .call = {.fn = set_time, .arg = &t}};
     struct handle *h = mounted_create(&w->a, "f", 0644, 0, &t.id);
     struct fs_entry e;
 

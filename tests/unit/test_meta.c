@@ -216,7 +216,7 @@ static void a_chmod_during_the_first_store_is_not_lost(void **state)
     enum { NOTHING, APPENDED, WRITTEN, LOST, N }; /* LOST: the other mount creates the file first */
 
     for (int what = NOTHING; what < N; what++) {
-        struct meanwhile chmod = {.m = &w->a, .call = {chmod_it, &chmod}};
+        struct meanwhile chmod = {.m = &w->a, .call = {.fn = chmod_it, .arg = &chmod}};
         struct handle *other;
         uint64_t id;
 
@@ -249,7 +249,7 @@ static void *set_attribute(void *arg)
 static void an_extended_attribute_set_during_a_store_is_known_to_the_open_file(void **state)
 {
     struct world *w = *state;
-    struct meanwhile set = {.m = &w->a, .call = {set_attribute, &set}};
+    struct meanwhile set = {.m = &w->a, .call = {.fn = set_attribute, .arg = &set}};
     struct stat st;
 
     stored(w, 0644);

@@ -83,7 +83,7 @@ static int move_dir(struct world *w)
  */
 static bool open_while_renamed(unsigned n, unsigned *n_opened)
 {
-    struct opener o = {.call = {open_in_thread, &o}};
+    struct opener o = {.call = {.fn = open_in_thread, .arg = &o}};
     void *state = NULL;
     bool began;
     int last;
@@ -174,7 +174,9 @@ static void open_and_read_on(void *arg)
 /* False: the move has no n-th round. *read: it has a k-th after that. */
 static bool read_while_dir_moves(unsigned n, unsigned k, bool *read)
 {
-    struct reader r = {.o.call = {open_in_thread, &r.o}, .k = k, .call = {read_in_thread, &r}};
+    struct reader r = {.o.call = {.fn = open_in_thread, .arg = &r.o},
+                       .k = k,
+                       .call = {.fn = read_in_thread, .arg = &r}};
     struct fs_entry dir;
     void *state = NULL;
     bool began;
