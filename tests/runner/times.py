@@ -28,7 +28,7 @@ def is_slower(cpu_seconds, row):
 
 
 def write(record, labels, path=PATH):
-    """Gives each of these jobs the times of its latest pass or skip, or else keeps its row. Returns those that have none.
+    """Gives each job the times of its latest pass or skip, or else keeps its row. Returns the labels without one.
 
     A build gets its longest times, since the others continued an earlier build."""
     rows = {label: row for label, row in read(path).items() if label in labels}
