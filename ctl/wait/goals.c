@@ -171,7 +171,7 @@ static int check_started(struct pursuit *p, struct err *err)
     return rc == 0 ? check_each(p, is_healthy, err) : rc;
 }
 
-/* Only a majority of a key's replicas is sure to have its last write, so others may have to tell. */
+/* Only a majority of a key's replicas is sure to have its last write, so others may be needed. */
 static int check_repaired(struct pursuit *p, struct err *err)
 {
     int rc = check_started(p, err);

@@ -1,4 +1,4 @@
-/* waits.c - a node for which `kvctl wait repaired` has returned holds all that was chosen before. */
+/* waits.c - after `kvctl wait repaired`, a node holds all that was chosen before the call. */
 #include "tests/whole/invariants/mirror.h"
 
 #include "tests/whole/invariants/findings.h"
