@@ -92,7 +92,7 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
         check_waste(messages(subprocess.check_call, ["rm", "-r", top / "rm"]), 2 * N_KEYS + 3 * len(DIRS),
                     n_checks=1 + len(DIRS))
 
-    top = mounted(c)
+    other, top = top, mounted(c)
     with t.claim("rmdir leaves the marker alone if another client has just added a name"):
         for i in range(20):
             path = filled(f"raced{i}")
@@ -100,7 +100,7 @@ with Claims() as t, Cluster(n=1, rf=1, fsync="never") as c:
                 os.unlink(path / file)
             barrier(path)  # stores its time
             etag = c.http("GET", f"/kv/raced{i}/").headers["ETag"]
-            c.http("PUT", f"/kv/raced{i}/late", b"")
+            (other / path.name / "late").write_bytes(b"")  # a node would store the time of a PUT at any moment
             fails(errno.ENOTEMPTY, os.rmdir, path)
             eq(c.http("GET", f"/kv/raced{i}/").headers["ETag"], etag)
 
