@@ -54,10 +54,9 @@ class Result:
 
 
 def lower_priority():
-    """Linux may share the processors among sessions first, and each job has its own."""
+    """Linux may share the processors among sessions first, so all such jobs stay in the runner's, with one share."""
+    os.setpgid(0, 0)
     os.nice(LOW_NICENESS)
-    with contextlib.suppress(OSError):
-        pathlib.Path("/proc/self/autogroup").write_text(str(LOW_NICENESS))
 
 
 class Run:
@@ -70,7 +69,7 @@ class Run:
         job.log.parent.mkdir(parents=True, exist_ok=True)
         with open(job.log, "wb") as log:
             self.child = subprocess.Popen(job.command, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                          env=variables, start_new_session=True,
+                                          env=variables, start_new_session=not is_low,
                                           preexec_fn=lower_priority if is_low else None)
 
     def end(self):
