@@ -19,6 +19,38 @@ static void add_conflict(void *arg, const struct conflict *c)
     json_end(j, '}');
 }
 
+static void add_delegation(void *arg, struct span prefix, bool is_returning)
+{
+    struct json *j = arg;
+
+    json_begin(j, '{');
+    json_field_key(j, "prefix", prefix);
+    field_text(j, "state", is_returning ? "returning" : "held");
+    json_end(j, '}');
+}
+
+static void add_recaller(void *arg, struct span client, uint64_t n_recalls)
+{
+    struct json *j = arg;
+
+    json_begin(j, '{');
+    json_field_key(j, "client", client);
+    field_number(j, "n_recalls", n_recalls);
+    json_end(j, '}');
+}
+
+static void add_delegations(struct json *j, struct keycache *kc, bool shows_keys)
+{
+    field_begin(j, "delegations", '[');
+    if (shows_keys)
+        keycache_each_delegation(kc, add_delegation, j);
+    json_end(j, ']');
+    field_begin(j, "recalled_by", '[');
+    if (shows_keys)
+        keycache_each_recaller(kc, add_recaller, j);
+    json_end(j, ']');
+}
+
 void cache_report_json(struct json *j, struct cluster *c, bool shows_keys)
 {
     struct keycache_status s;
@@ -28,6 +60,8 @@ void cache_report_json(struct json *j, struct cluster *c, bool shows_keys)
     s = cluster_cache_status(c, shows_keys ? add_conflict : NULL, j);
     json_end(j, ']');
     field_number(j, "n_conflicts", s.n_conflicts);
+    add_delegations(j, cluster_keycache(c), shows_keys);
+    field_number(j, "n_recalls", s.n_recalls);
     field_number(j, "n_keys", s.n_keys);
     field_number(j, "n_bytes", s.n_bytes);
     field_number(j, "age_ms", s.age_us / 1000);
@@ -53,6 +87,14 @@ void cache_report_metrics(struct buf *out, struct cluster *c)
     prom_counter(out, "kvfs_barriers_total", "Barriers of write-behind.", s.n_barriers);
     prom_counter(out, "kvfs_conflicts_total", "Changes of write-behind that met another client's.",
                  s.n_conflicts);
+    prom_counter(out, "kvfs_delegations_total", "Directories that were delegated to the mount.",
+                 s.n_grants);
+    prom_counter(out, "kvfs_delegations_denied_total", "Requests for one that were denied.",
+                 s.n_denials);
+    prom_counter(out, "kvfs_delegations_recalled_total", "Delegations that others have recalled.",
+                 s.n_recalls);
+    prom_counter(out, "kvfs_delegations_lost_total",
+                 "Times that too few nodes went on guarding the mount's delegations.", s.n_lapses);
     prom_gauge(out, "kvfs_cached_bytes", "Stored records and values that the mount has cached.",
                (double)s.clean_bytes);
 }

@@ -33,6 +33,8 @@ struct cluster_opts {
     bool may_sleep; /* a mount: nodes keep its snapshots while it is suspended or cut off */
     bool is_fenced; /* a mount that seals keys, and writes only while cluster_fence() is valid */
     bool is_unstamped; /* as in client_opts */
+    uint64_t holder;   /* likewise */
+    bool has_passive_guest; /* its client has STANCE_PASSIVE */
     /* Where a node reaches itself, as behind NAT; NULL: at its address in the layout. */
     const char *self_addr;
     const char *self_name; /* the HOST:PORT that its certificate is for; NULL: the layout's */
@@ -72,6 +74,11 @@ struct client_fence *cluster_fence(struct cluster *c); /* borrowed; NULL without
  * next. Borrowed; for the guest's thread, on which cluster_run() starts its operation too.
  */
 struct client *cluster_unfenced_client(struct cluster *c);
+/*
+ * Adds a client for that thread, which the cluster owns. For one thread at a time, and twice at
+ * most; a key cache with write-behind uses both. 0, -ENOMEM or -EIO.
+ */
+int cluster_add_client(struct cluster *c, enum stance stance, struct client **out);
 /* True if no late creation by an earlier holder of the tree can take or hide this file's name. */
 bool cluster_is_name_sealed(struct cluster *c, struct span key);
 /* Returns the HTTP requests sent to nodes, without probes and streams. */
@@ -108,8 +115,11 @@ bool cluster_try_write(struct cluster *c, const struct write_args *args, struct 
 bool cluster_has_value(struct cluster *c, struct span key);
 /* As keycache_status(); all zero without a cache. */
 struct keycache_status cluster_cache_status(struct cluster *c, conflict_fn *visit, void *arg);
-/* As keycache_note_conflict() and keycache_each_unstored(); they need a cache. */
-void cluster_note_conflict(struct cluster *c, struct span key, struct span copy_key);
+/* As keycache_owns(); false without write-behind. */
+bool cluster_owns(struct cluster *c, struct span key);
+/* As keycache_return_all(), but blocks. Does nothing without write-behind. */
+void cluster_return_delegations(struct cluster *c);
+/* As keycache_each_unstored(); it needs a cache. */
 void cluster_each_unstored(struct cluster *c, void (*visit)(void *arg, struct span key), void *arg);
 
 /* Runs job->fn on the guest's thread. Any thread. False: the cluster stops, and it will not run. */

@@ -102,7 +102,7 @@ static void task_start(struct loop_job *job)
 /* Writes of one key go to one client, which makes them take turns; all else goes round robin. */
 static unsigned io_for(struct cluster *c, const struct task *task)
 {
-    if (c->storer != NULL && (task->via_cache || task->writes != NULL))
+    if (task->is_passive || (c->storer != NULL && (task->via_cache || task->writes != NULL)))
         return 0;
     if (task->writes != NULL)
         return (unsigned)(hash_fnv1a(*task->writes) % c->n_ios);
@@ -365,13 +365,18 @@ static struct op *begin_get(struct task *task)
     return client_get(task->io->client, task->args, on_get, task);
 }
 
+static struct client *reader_of(const struct task *task)
+{
+    return task->is_passive ? task->io->c->passive : task->io->client;
+}
+
 static struct op *begin_read(struct task *task)
 {
-    struct io *io = task->io;
+    struct keycache *kc = task->io->c->keycache;
 
-    if (io->c->keycache != NULL)
-        return keycache_read(io->c->keycache, io->client, task->args, on_read, task);
-    return client_read(io->client, task->args, on_read, task);
+    if (kc != NULL)
+        return keycache_read(kc, reader_of(task), task->args, on_read, task);
+    return client_read(reader_of(task), task->args, on_read, task);
 }
 
 static struct op *begin_write(struct task *task)
@@ -429,13 +434,13 @@ static struct op *begin_stage(struct task *task)
 static struct op *begin_list(struct task *task)
 {
     const struct list_args *args = task->args;
-    struct io *io = task->io;
+    struct keycache *kc = task->io->c->keycache;
 
-    if (io->c->keycache != NULL && !args->without_quorum)
-        return keycache_list(io->c->keycache, io->client, args, on_list, task);
+    if (kc != NULL && !args->without_quorum)
+        return keycache_list(kc, reader_of(task), args, on_list, task);
     if (args->at_rest)
-        return client_list_at_rest(io->client, args, on_list, task);
-    return client_list(io->client, args, on_list, task);
+        return client_list_at_rest(task->io->client, args, on_list, task);
+    return client_list(reader_of(task), args, on_list, task);
 }
 
 static struct op *begin_move(struct task *task)
@@ -451,7 +456,7 @@ static struct op *begin_parents(struct task *task)
 {
     const struct read_args *args = task->args;
 
-    return parents_store(task->io->client, args->key, 0, on_op, task);
+    return parents_store(reader_of(task), args->key, 0, on_op, task);
 }
 
 static struct op *begin_propose(struct task *task)
@@ -485,7 +490,8 @@ static struct op *begin_run(struct task *task)
 
 DEFINE_TASK(ask_task, begin_ask, struct ask_args, ask, .of_one_node = true)
 DEFINE_TASK(get_task, begin_get, struct get_args, get, .of_one_node = true)
-DEFINE_TASK(read_task, begin_read, struct read_args, read, .via_cache = true)
+DEFINE_TASK(read_task, begin_read, struct read_args, read, .via_cache = true,
+            .is_passive = args->is_passive)
 DEFINE_TASK(write_task, begin_write, struct write_args, write, .via_cache = true,
             .writes = &args->key,
             .in_doubt = args->resume != NULL && write_resume_has_begun(args->resume))
@@ -498,9 +504,10 @@ DEFINE_TASK(copy_task, begin_copy, struct key_copy_args, write, .writes = &args-
 DEFINE_TASK(fetch_task, begin_fetch, struct fetch_args, fetch, )
 /* Its write must not overtake it: see delivery.h. */
 DEFINE_TASK(stage_task, begin_stage, struct stage_args, stage, .writes = &args->key)
-DEFINE_TASK(list_task, begin_list, struct list_args, list, .via_cache = true)
+DEFINE_TASK(list_task, begin_list, struct list_args, list, .via_cache = true,
+            .is_passive = args->is_passive)
 DEFINE_TASK(move_task, begin_move, struct move_args, op, .via_cache = true, .on_first_io = true)
-DEFINE_TASK(parents_task, begin_parents, struct read_args, op, )
+DEFINE_TASK(parents_task, begin_parents, struct read_args, op, .is_passive = args->is_passive)
 DEFINE_TASK(propose_task, begin_propose, struct layout, op, )
 DEFINE_TASK(refresh_task, begin_refresh, void, op, )
 DEFINE_TASK(run_task, begin_run, struct run_args, op, .on_first_io = true)

@@ -13,20 +13,12 @@ static void wake(void *arg)
     (void)cluster_post(c, &c->keycache_job);
 }
 
-/* The cache stores through a separate client, so that it recognizes its own writes by ballot. */
-static int make_storer(struct cluster *c)
-{
-    struct client_opts opts = *client_options(c->ios[0].client);
-    int err = io_draw_identity(&opts);
-
-    opts.reservations = NULL;
-    return err < 0 ? err : client_new(&opts, &c->storer);
-}
-
 int cluster_start_keycache(struct cluster *c, struct keycache_opts opts)
 {
-    int err = opts.defers_changes ? make_storer(c) : 0;
+    int err = opts.defers_changes ? cluster_add_client(c, STANCE_FLUSHING, &c->storer) : 0;
 
+    if (err == 0 && opts.defers_changes)
+        err = cluster_add_client(c, STANCE_THOROUGH, &opts.loader);
     c->keycache_job.fn = run;
     opts.client = c->storer;
     opts.wake = wake;
@@ -51,9 +43,20 @@ struct keycache_status cluster_cache_status(struct cluster *c, conflict_fn *visi
     return kc != NULL ? keycache_status(kc, visit, arg) : (struct keycache_status){0};
 }
 
-void cluster_note_conflict(struct cluster *c, struct span key, struct span copy_key)
+bool cluster_owns(struct cluster *c, struct span key)
 {
-    keycache_note_conflict(c->keycache, key, copy_key);
+    return c->storer != NULL && keycache_owns(c->keycache, key);
+}
+
+static struct op *start_return(struct client *c, void *kc, op_done_fn *done, void *arg)
+{
+    return keycache_return_all(kc, c, done, arg);
+}
+
+void cluster_return_delegations(struct cluster *c)
+{
+    if (c->storer != NULL) /* what is left expires */
+        (void)cluster_run(c, start_return, c->keycache, NULL, NULL);
 }
 
 void cluster_each_unstored(struct cluster *c, void (*visit)(void *arg, struct span key), void *arg)

@@ -31,13 +31,15 @@
 #include "common/cluster/lent_loops.h"
 #include "common/io/loop.h"
 
+#define ADDED_CLIENTS_MAX 4U
+
 struct io {
     struct cluster *c;
     struct transport *transport;
     struct transport *batcher;   /* over transport; the client uses it */
     struct local_replica *local; /* NULL unless this is a node */
     struct client *client;
-    uint64_t first_proposer; /* of the client */
+    struct client_opts first_opts; /* with which it has begun */
     pthread_t thread;
     bool started;
     struct loop_job drain;
@@ -75,6 +77,9 @@ struct cluster {
     struct client_fence *fence; /* NULL without is_fenced, as is seals */
     struct seals *seals;
     struct client *unfenced; /* likewise; see cluster_unfenced_client() */
+    struct client *passive;  /* see read_args.is_passive */
+    struct client *added[ADDED_CLIENTS_MAX]; /* all but the first client of ios[0] */
+    _Atomic unsigned n_added;
     struct prober *prober; /* on ios[0], as is the guest */
     _Atomic unsigned next_io;
     struct keycache *keycache; /* or NULL */
@@ -119,6 +124,7 @@ struct task {
     bool on_first_io;
     bool may_borrow_loop; /* see lent_loops.h */
     bool via_cache;   /* if there is one */
+    bool is_passive;  /* as in read_args */
     bool rides;       /* see cluster_read_along() */
     bool of_one_node; /* it needs no quorum */
     bool in_doubt;    /* it continues a write that may have taken effect */
@@ -140,8 +146,6 @@ bool cluster_defers_tasks(struct cluster *c);
 int io_init(struct io *io, struct cluster *c);
 void io_fini(struct io *io);
 void io_cancel_tasks(struct io *io); /* on its thread; they end soon */
-/* Gives a client a proposer and a seed of its own. 0 or -EIO. */
-int io_draw_identity(struct client_opts *opts);
 /* On its thread: stops the loop if it is draining and nothing is under way any more. */
 void io_stop_if_drained(struct io *io);
 

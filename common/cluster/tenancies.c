@@ -183,7 +183,7 @@ static int write_lease(struct tenancies *t, uint64_t lease, edit_fn *edit)
 
 struct settling {
     struct client *client;
-    struct span tree;
+    struct buf journal;
 };
 
 static struct op *start_settling(struct client *c, void *ctx, op_done_fn *done, void *arg)
@@ -191,14 +191,19 @@ static struct op *start_settling(struct client *c, void *ctx, op_done_fn *done, 
     const struct settling *s = ctx;
 
     (void)c;
-    return journal_settle(s->client, s->tree, done, arg);
+    return journal_settle(s->client, buf_span(&s->journal), done, arg);
 }
 
 static int settle_journal(struct tenancies *t, struct span tree)
 {
-    struct settling s = {cluster_unfenced_client(t->cluster), tree};
+    struct settling s = {.client = cluster_unfenced_client(t->cluster)};
+    int err;
 
-    return cluster_run(t->cluster, start_settling, &s, t->waiter, &t->why);
+    key_of_journal(&s.journal, tree, 0);
+    err = s.journal.err < 0 ? s.journal.err
+                            : cluster_run(t->cluster, start_settling, &s, t->waiter, &t->why);
+    buf_fini(&s.journal);
+    return err;
 }
 
 /* --- the life of a tenancy --- */

@@ -7,7 +7,9 @@
 
 #define BATCH_KEYS_MAX 1024U
 #define BATCH_BYTES_MAX ((size_t)4 << 20) /* in memory */
-#define MOVE_KEYS 64U                     /* that a move counts as */
+#define MOVE_KEYS 64U                     /* that a move counts as at least */
+#define RATE_FIRST ((size_t)1 << 20)      /* bytes per second, until a batch has shown better */
+#define RATE_MIN ((size_t)64 << 10)
 #define AGE_LIMIT_MIN_US 100000U          /* so that changes merge while a batch is stored */
 
 struct change_batch *batches_oldest(const struct keycache *kc)
@@ -18,11 +20,13 @@ struct change_batch *batches_oldest(const struct keycache *kc)
 
 /* --- collecting --- */
 
+/* A recall waits for all that is unstored, so memory holds about a second's work for the link. */
 bool batches_has_room(struct keycache *kc)
 {
     const struct change_batch *b = batches_oldest(kc);
 
     return b == NULL || (kc->status.err == 0 && kc->status.n_keys < KEYCACHE_UNSTORED_KEYS_MAX &&
+                         kc->status.memory_bytes < kc->bytes_per_second &&
                          !is_resynchronizing(kc) &&
                          batches_now_us(kc) <
                              b->born_us + max_u64(2000ULL * kc->opts.delay_ms, AGE_LIMIT_MIN_US));
@@ -61,7 +65,6 @@ static void change_free(struct change *c)
     buf_fini(&c->key);
     record_copy_fini(&c->rec);
     extents_fini(&c->extents);
-    extents_fini(&c->delta.written);
     buf_fini(&c->copy_key);
     buf_fini(&c->shown_key);
     free(c);
@@ -150,7 +153,7 @@ int batches_revise(struct keycache *kc, struct revision *r, unsigned n)
     return 0;
 }
 
-int batches_move(struct keycache *kc, struct dir_rename *move)
+int batches_move(struct keycache *kc, struct dir_rename *move, size_t n_keys)
 {
     struct change_batch *b = batch_add(kc);
 
@@ -159,7 +162,7 @@ int batches_move(struct keycache *kc, struct dir_rename *move)
     b->move = move;
     move->serial = b->serial;
     list_insert(&kc->moves, &move->link);
-    recount(kc, b, (struct volume){0}, (struct volume){.n_keys = MOVE_KEYS});
+    recount(kc, b, (struct volume){0}, (struct volume){.n_keys = max_u64(n_keys, MOVE_KEYS)});
     kc->open = NULL;
     return 0;
 }
@@ -186,9 +189,20 @@ void change_batch_free(struct change_batch *b)
     free(b);
 }
 
+/* The time of a quick batch is mostly latency, and so can only show that the link is faster. */
+static void note_rate(struct keycache *kc, const struct change_batch *b)
+{
+    uint64_t took_us = max_u64(batches_now_us(kc) - b->begun_us, 1);
+    uint64_t rate = b->volume.memory_bytes * UINT64_C(1000000) / took_us;
+
+    if (b->volume.memory_bytes >= RATE_MIN && (took_us > 1000000 || rate > kc->bytes_per_second))
+        kc->bytes_per_second = min_u64(max_u64(rate, RATE_MIN), KEYCACHE_UNSTORED_BYTES_MAX);
+}
+
 void batches_retire(struct keycache *kc, struct change_batch *b)
 {
     assert(b == batches_oldest(kc) && b != kc->open && b->serial == kc->stored_serial + 1);
+    note_rate(kc, b);
     list_remove(&b->link);
     recount(kc, b, b->volume, (struct volume){0});
     kc->stored_serial = b->serial;
@@ -248,6 +262,7 @@ void batches_init(struct keycache *kc)
     list_init(&kc->batches);
     list_init(&kc->moves);
     list_init(&kc->conflicts);
+    kc->bytes_per_second = RATE_FIRST;
 }
 
 void batches_fini(struct keycache *kc)

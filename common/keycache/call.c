@@ -68,6 +68,7 @@ struct keycall {
     struct buf marker; /* that must be sealed before the bypass; or empty */
     uint64_t serial;
     uint64_t begun; /* its bypass, see load_begin() */
+    struct direct_move move;
     struct list waiting, bypassing;
 };
 
@@ -111,14 +112,6 @@ bool calls_are_moving(const struct keycache *kc, struct span key, bool is_listed
     return false;
 }
 
-static bool has_changes(struct keycache *kc, struct span key, bool below)
-{
-    enum knowledge known;
-    const struct trie_node *n = trie_find(kc, key, &known);
-
-    return n != NULL && (below ? n->n_changes > 0 : n->change != NULL);
-}
-
 /* True if unstored changes would be missing in what the cluster answers to a read or listing. */
 static bool is_behind(const struct keycall *call)
 {
@@ -128,16 +121,18 @@ static bool is_behind(const struct keycall *call)
     if (call->kind == CALL_LIST) {
         while (key.len > 0 && !key_is_marker(key))
             key.len--;
-        return has_changes(call->kc, key, true);
+        return keycache_has_changes(call->kc, key, true);
     }
-    if (has_changes(call->kc, key, false) ||
-        has_changes(call->kc, buf_span(&call->res.read.moved_to), false))
+    if (keycache_has_changes(call->kc, key, false) ||
+        keycache_has_changes(call->kc, buf_span(&call->res.read.moved_to), false))
         return true;
     if (!call->args.read.peek || key.len > KEY_LEN_MAX)
         return false;
     memcpy(prefix, key.data, key.len);
     prefix[key.len] = '/';
-    return has_changes(call->kc, span_of(prefix, key.len + 1), true);
+    /* What is deferred in a delegation neither makes nor removes the directory itself. */
+    return keycache_has_changes(call->kc, span_of(prefix, key.len + 1),
+                                delegations_cover(call->kc, key, FOR_READING) != 0);
 }
 
 static void wait_for(struct keycall *call, uint64_t serial)
@@ -342,14 +337,25 @@ static void on_moved(void *arg, int err, const struct err *why)
     struct keycall *call = arg;
 
     pthread_mutex_lock(&call->kc->lock);
-    for (unsigned i = 0; i < 2; i++) {
-        trie_doubt_all(call->kc, call->keys[i]);
-        /* A file may have had either name. */
-        trie_doubt(call->kc, span_of(call->keys[i].data, call->keys[i].len - 1), BALLOT_NONE);
-    }
+    load_moved(call->kc, &call->args.move, call->move, err);
     TRANSITION(phases, call->phase, CALL_DONE);
     trie_unlock(call->kc);
     job_resume(call, err, why);
+}
+
+static struct op *start_move(struct keycall *call)
+{
+    struct keycache *kc = call->kc;
+    struct op *op;
+
+    pthread_mutex_lock(&kc->lock);
+    call->move = load_begin_move(kc, &call->args.move);
+    op = client_move(call->move.begun != 0 ? kc->opts.client : call->job.op.c, &call->args.move,
+                     on_moved, call);
+    if (op == NULL)
+        load_moved(kc, &call->args.move, call->move, -ENOMEM);
+    trie_unlock(kc);
+    return op;
 }
 
 static struct op *start_bypass(struct keycall *call)
@@ -373,7 +379,7 @@ static struct op *start_bypass(struct keycall *call)
     case CALL_LINK:
         return client_link(c, &call->args.link, on_written, call);
     case CALL_MOVE:
-        return client_move(c, &call->args.move, on_moved, call);
+        return start_move(call);
     case CALL_BARRIER:
         break;
     }
@@ -446,6 +452,19 @@ static struct need find_need(struct keycall *call)
     return need;
 }
 
+/* Path walks, and reads that follow the feed, say nothing about where programs work. */
+static void note_miss(struct keycall *call)
+{
+    struct span key = call->keys[1];
+
+    if (is_change(call))
+        delegations_warm(call->kc, key_parent(key), FOR_CHANGING);
+    else if (call->kind == CALL_LIST ? !call->args.list.is_passive
+                                     : call->kind == CALL_READ && !call->args.read.peek &&
+                                           !call->args.read.is_passive && !key_is_marker(key))
+        delegations_warm(call->kc, key_is_marker(key) ? key : key_parent(key), FOR_READING);
+}
+
 static void begin_bypass(struct keycall *call)
 {
     struct keycache *kc = call->kc;
@@ -453,6 +472,8 @@ static void begin_bypass(struct keycall *call)
 
     TRANSITION(phases, call->phase, CALL_DRAINING);
     call->serial = is_ordered ? kc->last_serial : 0;
+    if (kc->opts.defers_changes)
+        note_miss(call);
     if (is_change(call) && call->job.op.c->opts.seals != NULL)
         plan_seal(call);
     if (is_ordered && call->kind != CALL_LIST && call->kind != CALL_BARRIER)

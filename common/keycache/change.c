@@ -11,6 +11,8 @@
 #include "common/proto/attrs/dir_times.h"
 #include "common/proto/rename_note.h"
 
+#define DEFERRED_MOVE_KEYS_MAX 2048U /* a recall may have to wait for them */
+
 /* A key of the call, as it shows. */
 struct operand {
     struct revision next;
@@ -37,7 +39,7 @@ static struct need find_operand(struct keycache *kc, struct span key, struct ope
     enum knowledge known;
     struct trie_node *n = trie_find(kc, key, &known);
 
-    if (!keycache_covers(kc, key) || calls_are_bypassing(kc, key))
+    if (delegations_cover(kc, key, FOR_CHANGING) == 0 || calls_are_bypassing(kc, key))
         return NEED(CLUSTER);
     out->cur = node_record(n, known);
     if (out->cur == NULL)
@@ -88,7 +90,6 @@ static struct record dated(struct keycache *kc, const struct operand *o, struct 
 static int revise_to(struct keycache *kc, struct operand *o, struct record rec)
 {
     rec = dated(kc, o, rec);
-    o->next.delta.flags = DELTA_REPLACES;
     return record_copy(&rec, &o->next.rec);
 }
 
@@ -104,8 +105,7 @@ static int revise_attributes(struct keycache *kc, struct operand *o, struct reco
     return revision_patch(kc, &o->next, dated(kc, o, rec), &same);
 }
 
-static int revise_by_draft(struct keycache *kc, struct operand *o, const struct draft *d,
-                           bool appends)
+static int revise_by_draft(struct keycache *kc, struct operand *o, const struct draft *d)
 {
     struct extent all = {.length = d->value.len};
     struct patch whole = {.size = d->value.len, .extents = &all, .n_extents = d->value.len > 0};
@@ -125,10 +125,6 @@ static int revise_by_draft(struct keycache *kc, struct operand *o, const struct 
         return -ENOMEM;
     err = revision_patch(kc, &o->next, dated(kc, o, rec), d->patch != NULL ? d->patch : &whole);
     pinned_unref(all.source);
-    if (d->patch == NULL || d->replaces || !record_is_live(o->cur))
-        o->next.delta.flags = DELTA_REPLACES;
-    else if (err == 0)
-        err = revision_describe(&o->next, d->patch, appends);
     return err;
 }
 
@@ -233,7 +229,7 @@ static struct need edit_key(struct keycache *kc, const struct write_args *args, 
     if (err < 0 && has_file)
         need = fail(out, err, o->cur);
     else if (err >= 0 && is_ordinary_draft(&d))
-        need = commit(kc, o, 1, revise_by_draft(kc, o, &d, args->appends), out);
+        need = commit(kc, o, 1, revise_by_draft(kc, o, &d), out);
     value_fini(&d.value);
     buf_fini(&notes);
     return need;
@@ -330,15 +326,22 @@ struct need change_link(struct keycache *kc, const struct link_args *args, struc
 
 /* --- directories --- */
 
-/* True if the keys at and below the node are known to be at most `room` bytes longer than its. */
-static bool has_room_below(const struct trie_node *n, size_t room)
+/*
+ * Counts the keys at and below the node. False: some are unknown, have hard links, which may lead
+ * into another mount's delegation, are more than `room` bytes longer than its, or are too many.
+ */
+static bool count_movable(const struct trie_node *n, size_t room, size_t *n_keys)
 {
-    if (node_is_dir(n) && !n->complete)
+    const struct record *rec = node_record(n, n->known);
+
+    if (rec != NULL ? rec->links.role != LINK_NONE : n->known != KNOWN_ENTRY || n->entry->group != 0)
+        return false;
+    if ((node_is_dir(n) && !n->complete) || ++*n_keys > DEFERRED_MOVE_KEYS_MAX)
         return false;
     for (struct list *l = n->children.next; l != &n->children; l = l->next) {
         const struct trie_node *child = container_of(l, struct trie_node, sibling);
 
-        if (child->name_len > room || !has_room_below(child, room - child->name_len))
+        if (child->name_len > room || !count_movable(child, room - child->name_len, n_keys))
             return false;
     }
     return true;
@@ -396,6 +399,7 @@ struct need change_move(struct keycache *kc, const struct move_args *args)
     struct operand from, to;
     struct dir_rename *m;
     struct record marker;
+    size_t n_keys = 0;
 
     if (need.kind == NEED_NOTHING)
         need = find_operand(kc, args->from, &from);
@@ -409,11 +413,10 @@ struct need change_move(struct keycache *kc, const struct move_args *args)
     marker = *from.cur;
     if (!record_is_live(&marker) || marker.rdev == 0 || marker.rdev != args->number ||
         !is_empty(to.next.node) ||
-        (args->to.len > args->from.len &&
-         !has_room_below(from.next.node, KEY_LEN_MAX - args->to.len)))
+        !count_movable(from.next.node, KEY_LEN_MAX - args->to.len, &n_keys))
         return NEED(CLUSTER);
     m = dir_rename_new(args, marker.rdev);
-    if (m == NULL || batches_move(kc, m) < 0) {
+    if (m == NULL || batches_move(kc, m, n_keys) < 0) {
         dir_rename_free(m);
         return NEED(CLUSTER);
     }

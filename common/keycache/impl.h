@@ -4,7 +4,7 @@
  * The cache is a trie of keys (trie.c). A node has the record that the cluster stores, and above
  * that a chain of *changes*, one for each unstored batch that concerns the key.
  *
- * The normal path of a write with write-behind:
+ * The normal path of a write with write-behind, in a directory that is delegated (delegations.h):
  *
  *   1. If the key is not cached, load it (call.c, load.c).
  *   2. Run the caller's edit on the record that shows. That makes a *revision* (change.c, value.c).
@@ -16,14 +16,14 @@
  *
  * What can go wrong:
  *
- *   - Memory cannot answer a call, or a change is too large. The call waits for the batches before
- *     it, and goes to the cluster (call.c).
+ *   - No delegation covers a call, memory cannot answer it, or a change is too large. The call
+ *     waits for the batches before it, and goes to the cluster (call.c).
  *   - Too much is unstored. Changes wait for the oldest batch.
  *   - A batch cannot be stored, for lack of a quorum or of disk space. It is kept and retried. The
  *     calls that wait for it fail, and so do further changes.
- *   - The journal has merged a change with another client's, made a conflict copy, or dropped a
- *     file whose data is gone. Later changes then rest on a state that the cluster never had, and
- *     the cache *resynchronizes*: it takes no changes until those are stored (outcome.c).
+ *   - The journal has made a conflict copy after the loss of a delegation, or dropped a file whose
+ *     data is gone. Later changes then rest on a state that the cluster never had, and the cache
+ *     *resynchronizes*: it takes no changes until those are stored (outcome.c).
  *   - The feed fails. The cache forgets what is stored, but keeps the bases of its changes.
  *
  * One mutex guards everything. It is never held during a callback to a caller, except an edit.
@@ -38,6 +38,7 @@
 #include "common/base/id_map.h"
 #include "common/client/blocks/extents.h"
 #include "common/client/journal/journal.h"
+#include "common/keycache/delegations.h"
 #include "common/keycache/keycache.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
@@ -112,7 +113,6 @@ struct change {
     /* The value: extents over so many bytes of the one before. A small one is whole or the same. */
     uint64_t keep;
     struct extents extents;
-    struct delta delta;
     struct volume volume;
 
     /* outcome.c */
@@ -141,6 +141,7 @@ struct change_batch {
     struct dir_rename *move; /* instead of changes; or NULL */
     struct volume volume;
     uint64_t begun; /* the first try to store it, by the cache's clock; 0: none, or without feed */
+    uint64_t begun_us;
     struct journal_batch journal; /* from that try on */
 };
 
@@ -169,6 +170,8 @@ struct keycache {
     struct list batches;       /* oldest first */
     struct change_batch *open; /* the last of them, if it takes changes */
     uint64_t last_serial, stored_serial, awaited_serial;
+    uint64_t cleared_serial;   /* the journal is done with this batch too */
+    size_t bytes_per_second;   /* that batches have been seen to take from memory */
     struct change_batch
         *storing; /* the one that `op` is about; it leaves `batches` once it is applied */
     struct op *op;
@@ -190,6 +193,8 @@ struct keycache {
 
     /* call.c */
     struct list waiting, bypassing;
+
+    struct delegations delegations;
 };
 
 /* What a call lacks to be answered from memory. */
@@ -279,13 +284,10 @@ struct revision {
     struct record_copy rec;
     uint64_t keep;
     struct extents extents;
-    struct delta delta;
 };
 /* Fills in the value and record, for a patch of the present value. -ENODATA, -ENOMEM. */
 int revision_patch(struct keycache *kc, struct revision *r, struct record rec,
                    const struct patch *patch);
-/* Fills in the delta for the same patch. 0 or -ENOMEM. */
-int revision_describe(struct revision *r, const struct patch *patch, bool appends);
 struct volume revision_volume(const struct revision *r);
 void revision_fini(struct revision *r);
 /* Prepares to merge a revision into a change, so that change_merge() cannot fail. 0 or -ENOMEM. */
@@ -306,7 +308,9 @@ struct need change_link(struct keycache *kc, const struct link_args *args,
 struct need change_move(struct keycache *kc, const struct move_args *args);
 
 uint64_t keycache_random(struct keycache *kc); /* never 0 */
+uint64_t keycache_writer(const struct keycache *kc); /* for key_of_journal() */
 bool keycache_covers(const struct keycache *kc, struct span key);
+bool keycache_has_changes(struct keycache *kc, struct span key, bool or_below);
 /* Returns the serial of the last unstored move that concerns the key or a key below it; or 0. */
 uint64_t moves_in_the_way(const struct keycache *kc, struct span key);
 
@@ -324,6 +328,15 @@ uint64_t load_begin(struct keycache *kc);
 void load_written(struct keycache *kc, struct span key, const struct write_result *res,
                   uint64_t begun);
 
+/* The move of a directory that goes to the cluster directly. {0}: the cache forgets its keys. */
+struct direct_move {
+    struct trie_node *from, *to;
+    uint64_t begun;
+};
+/* If delegations cover both ends, the cache keeps the keys. It must then be its client's move. */
+struct direct_move load_begin_move(struct keycache *kc, const struct move_args *args);
+void load_moved(struct keycache *kc, const struct move_args *args, struct direct_move m, int err);
+
 /* --- batches.c --- */
 
 void batches_init(struct keycache *kc);
@@ -334,7 +347,8 @@ bool batches_has_room(struct keycache *kc);
  * now) or -E2BIG (there never will be).
  */
 int batches_revise(struct keycache *kc, struct revision *r, unsigned n);
-int batches_move(struct keycache *kc, struct dir_rename *move);   /* adds a batch; 0 or -ENOMEM */
+/* Adds a batch that moves so many keys. 0 or -ENOMEM. */
+int batches_move(struct keycache *kc, struct dir_rename *move, size_t n_keys);
 struct change_batch *batches_oldest(const struct keycache *kc);   /* or NULL */
 void batches_retire(struct keycache *kc, struct change_batch *b); /* the oldest is stored */
 void change_batch_free(struct change_batch *b);

@@ -18,6 +18,7 @@ int keycache_new(const struct keycache_opts *opts, struct keycache **out)
     list_init(&kc->bypassing);
     trie_init(kc);
     batches_init(kc);
+    delegations_init(kc);
     *out = kc;
     return 0;
 }
@@ -27,6 +28,7 @@ void keycache_free(struct keycache *kc)
     if (kc == NULL)
         return;
     assert(list_empty(&kc->waiting) && list_empty(&kc->bypassing));
+    delegations_fini(kc);
     batches_fini(kc);
     trie_fini(kc);
     pthread_mutex_destroy(&kc->lock);
@@ -36,6 +38,22 @@ void keycache_free(struct keycache *kc)
 uint64_t keycache_random(struct keycache *kc)
 {
     return hash_fmix64(~client_options(kc->opts.client)->seed + ++kc->n_revisions) | 1;
+}
+
+/* The successor of an exclusive mount must find its journal without knowing its id. */
+uint64_t keycache_writer(const struct keycache *kc)
+{
+    const struct client_opts *opts = client_options(kc->opts.client);
+
+    return opts->fence != NULL ? 0 : opts->holder;
+}
+
+bool keycache_has_changes(struct keycache *kc, struct span key, bool or_below)
+{
+    enum knowledge known;
+    const struct trie_node *n = trie_find(kc, key, &known);
+
+    return n != NULL && (or_below ? n->n_changes > 0 : n->change != NULL);
 }
 
 bool keycache_covers(const struct keycache *kc, struct span key)
@@ -141,6 +159,8 @@ void keycache_note_live(struct keycache *kc, bool live)
     pthread_mutex_lock(&kc->lock);
     kc->live = live;
     trie_doubt_all(kc, (struct span){0});
+    if (kc->delegations.n > 0)
+        batches_wake(kc);
     trie_unlock(kc);
 }
 

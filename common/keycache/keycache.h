@@ -55,6 +55,7 @@ struct keycache_opts {
 
     /* With write-behind. cluster_start_keycache() fills these in. */
     struct client *client;        /* borrowed; has no other user, and no reservations */
+    struct client *loader;        /* likewise; has STANCE_THOROUGH */
     void (*wake)(void *wake_arg); /* must cause a call of keycache_run(); any thread */
     void *wake_arg;
 };
@@ -68,6 +69,7 @@ void keycache_free(struct keycache *kc); /* accepts NULL; no operation may be un
 
 /* Takes a report of the feed. False: it is of a change that was made through the cache. */
 bool keycache_note_change(struct keycache *kc, struct span key, struct ballot version);
+void keycache_note_recall(struct keycache *kc, uint64_t tag, struct span prefix); /* on the loop */
 void keycache_note_live(struct keycache *kc, bool live);
 /* Forgets all that is stored, for a caller that must not rely on the feed's silence. */
 void keycache_invalidate(struct keycache *kc);
@@ -107,14 +109,19 @@ struct op *keycache_drain(struct keycache *kc, struct client *c, op_done_fn *don
 
 /* True if the cache has the key's record and value. Any thread. */
 bool keycache_has_value(struct keycache *kc, struct span key);
-/* Lists a conflict copy that the mount has made itself, for the next barrier. Any thread. */
-void keycache_note_conflict(struct keycache *kc, struct span key, struct span copy_key);
 /* Call before a program hears that its change has succeeded, for opts.unstored. Any thread. */
 void keycache_acknowledge(struct keycache *kc);
 /* Makes further changes fail with err, until it is called with 0. Any thread. */
 void keycache_refuse_changes(struct keycache *kc, int err, const char *why);
 /* Makes them fail with -ESTALE for ever, and drops each unsent one as SETBACK_LOST. Any thread. */
 void keycache_abandon(struct keycache *kc);
+
+/* --- delegations; with write-behind --- */
+
+/* True if a delegation covers the key, or changes at or below it are unstored. Any thread. */
+bool keycache_owns(struct keycache *kc, struct span key);
+/* Returns all, and takes no more. An operation that gives up after a second. */
+struct op *keycache_return_all(struct keycache *kc, struct client *c, op_done_fn *done, void *arg);
 
 /* --- status; any thread --- */
 
@@ -123,6 +130,7 @@ struct keycache_status {
     uint64_t memory_bytes;            /* the part of n_bytes that is not staged on the replicas */
     uint64_t clean_bytes;
     uint64_t n_batches, n_barriers, n_conflicts; /* since the start */
+    uint64_t n_grants, n_denials, n_recalls, n_lapses; /* of delegations, likewise */
     int err;                                     /* of the last try to store; 0: it has succeeded */
     struct err why;
 };
@@ -139,5 +147,10 @@ struct keycache_status keycache_status(struct keycache *kc, conflict_fn *visit, 
 /* Calls visit for each change that is not stored, oldest first, under the cache's mutex. */
 void keycache_each_unstored(struct keycache *kc, void (*visit)(void *arg, struct span key),
                             void *arg);
+/* Likewise for each delegation, and for the clients that have recalled most, in falling order. */
+typedef void delegation_fn(void *arg, struct span prefix, bool is_returning);
+typedef void recaller_fn(void *arg, struct span client, uint64_t n_recalls);
+void keycache_each_delegation(struct keycache *kc, delegation_fn *visit, void *arg);
+void keycache_each_recaller(struct keycache *kc, recaller_fn *visit, void *arg);
 
 #endif

@@ -3,6 +3,9 @@
  *
  * A load holds the nodes that it is about, so that they note what changes meanwhile. Its result is
  * kept for each node that nothing has touched since it began. A node with changes keeps its base.
+ *
+ * With write-behind, changes rest on what is cached, and another client's unfinished write on a
+ * single replica could succeed as well. So only what the thorough client has loaded is kept.
  */
 #include "common/keycache/impl.h"
 
@@ -18,7 +21,8 @@
 
 struct load {
     struct keycache *kc;
-    uint64_t begun;
+    struct client *client;
+    uint64_t begun; /* 0: its result is not kept */
     struct trie_node *node,
         *dir; /* of the key, and of the prefix that is peeked or listed; or NULL */
     struct buf key;
@@ -55,7 +59,23 @@ static void release(struct keycache *kc, struct trie_node *n)
     }
 }
 
-static struct load *load_new(struct keycache *kc, struct span key, bool of_key, bool of_dir)
+/* Outside the delegations only listings are used again, and so worth the further messages. */
+static void choose_client(struct load *l, struct span key, bool of_key, bool of_dir)
+{
+    struct keycache *kc = l->kc;
+
+    if (!kc->opts.defers_changes)
+        return;
+    if (of_key ? delegations_cover(kc, key, FOR_READING) != 0
+               : of_dir && (client_options(l->client)->stance != STANCE_PASSIVE ||
+                            delegations_cover(kc, key, FOR_READING) != 0))
+        l->client = kc->opts.loader;
+    else
+        l->begun = 0;
+}
+
+static struct load *load_new(struct keycache *kc, struct client *c, struct span key, bool of_key,
+                             bool of_dir)
 {
     struct load *l = calloc(1, sizeof(*l));
 
@@ -65,9 +85,12 @@ static struct load *load_new(struct keycache *kc, struct span key, bool of_key, 
     if (of_key && of_dir)
         buf_u8(&l->key, '/');
     l->kc = kc;
+    l->client = c;
     pthread_mutex_lock(&kc->lock);
     /* Another thread may have moved the directory since the caller checked. */
-    l->begun = moves_in_the_way(kc, key) == 0 ? load_begin(kc) : 0;
+    if (moves_in_the_way(kc, key) == 0 && !calls_are_moving(kc, key, !of_key))
+        l->begun = load_begin(kc);
+    choose_client(l, key, of_key, of_dir);
     if (l->key.err == 0 && keycache_covers(kc, key)) {
         l->node = of_key ? hold(kc, key) : NULL;
         l->dir = of_dir ? hold(kc, buf_span(&l->key)) : NULL;
@@ -148,11 +171,14 @@ static void take_base_value(struct keycache *kc, struct trie_node *n, const stru
     }
 }
 
-/* Listings may go on showing a key whose record cannot be cached, such as a file with links. */
+/* Listings may go on showing a key whose record is not kept, such as a file with links. */
 static bool confirms_entry(const struct trie_node *n, const struct record *rec)
 {
-    return n->known == KNOWN_ENTRY && record_is_live(rec) &&
-           ballot_cmp(rec->version, n->entry->version) == 0;
+    if (!record_is_live(rec))
+        return n->known == KNOWN_ABSENT;
+    if (n->known == KNOWN_RECORD)
+        return ballot_cmp(rec->version, n->stored->rec.rec.version) == 0;
+    return n->known == KNOWN_ENTRY && ballot_cmp(rec->version, n->entry->version) == 0;
 }
 
 static void take_read(const struct load *l, const struct read_result *res, bool is_vouched)
@@ -172,6 +198,14 @@ static void take_read(const struct load *l, const struct read_result *res, bool 
         node_forget(l->kc, n);
 }
 
+/* Under a delegation, a write has outbid every unfinished one. */
+static bool was_held_since(struct keycache *kc, struct span key, uint64_t begun)
+{
+    uint64_t held = delegations_cover(kc, key, FOR_READING);
+
+    return held != 0 && held < begun;
+}
+
 void load_written(struct keycache *kc, struct span key, const struct write_result *res,
                   uint64_t begun)
 {
@@ -181,7 +215,8 @@ void load_written(struct keycache *kc, struct span key, const struct write_resul
 
     if (res->err < 0 || res->rec_is != WRITE_AS_DRAFTED || res->home.len > 0 ||
         res->moved_to.len > 0 || begun <= kc->reset || !record_is_cacheable(key, rec) ||
-        n == NULL || n->change != NULL || ballot_cmp(rec->version, n->heard) < 0) {
+        n == NULL || n->change != NULL || ballot_cmp(rec->version, n->heard) < 0 ||
+        (kc->opts.defers_changes && !was_held_since(kc, key, begun))) {
         trie_doubt(kc, key, BALLOT_NONE);
         if (res->moved_to.len > 0)
             trie_doubt(kc, buf_span(&res->moved_to), BALLOT_NONE);
@@ -193,6 +228,43 @@ void load_written(struct keycache *kc, struct span key, const struct write_resul
     take_record(kc, n, rec, bytes);
     node_touch(kc, n);
     n->is_own = true;
+}
+
+/* --- moves --- */
+
+struct direct_move load_begin_move(struct keycache *kc, const struct move_args *args)
+{
+    struct direct_move m = {0};
+
+    if (args->successor != SUCCESSOR_NONE || delegations_cover(kc, args->from, FOR_CHANGING) == 0 ||
+        delegations_cover(kc, args->to, FOR_CHANGING) == 0)
+        return m;
+    m.from = hold(kc, args->from);
+    m.to = hold(kc, args->to);
+    kc->reset = ++kc->clock; /* a load under way may see a part of the move */
+    m.begun = load_begin(kc);
+    return m;
+}
+
+void load_moved(struct keycache *kc, const struct move_args *args, struct direct_move m, int err)
+{
+    const struct span markers[] = {args->from, args->to};
+    bool is_known = err == 0 && m.from != NULL && m.to != NULL && m.begun > kc->reset &&
+                    m.from->touched < m.begun && m.to->touched < m.begun &&
+                    was_held_since(kc, args->from, m.begun) && was_held_since(kc, args->to, m.begun);
+
+    if (is_known)
+        trie_move(kc, m.from, m.to);
+    release(kc, m.from);
+    release(kc, m.to);
+    for (unsigned i = 0; i < 2; i++) {
+        if (is_known) /* the move may have left its last step to others */
+            trie_doubt(kc, markers[i], BALLOT_NONE);
+        else
+            trie_doubt_all(kc, markers[i]);
+        /* A file may have had either name. */
+        trie_doubt(kc, span_of(markers[i].data, markers[i].len - 1), BALLOT_NONE);
+    }
 }
 
 /* --- entries --- */
@@ -354,7 +426,7 @@ static void on_read(void *arg, struct read_result *res)
 struct op *load_key(struct keycache *kc, struct client *c, const struct read_args *args,
                     read_done_fn *done, void *arg)
 {
-    struct load *l = load_new(kc, args->key, ballot_is_none(args->pin), args->peek);
+    struct load *l = load_new(kc, c, args->key, ballot_is_none(args->pin), args->peek);
 
     if (l == NULL)
         return NULL;
@@ -362,7 +434,7 @@ struct op *load_key(struct keycache *kc, struct client *c, const struct read_arg
     l->may_skip_peek = args->via.id != 0;
     l->done.read = done;
     l->arg = arg;
-    return load_started(l, client_read(c, args, on_read, l));
+    return load_started(l, client_read(l->client, args, on_read, l));
 }
 
 static void on_listed(void *arg, struct list_result *page)
@@ -383,7 +455,7 @@ struct op *load_listing(struct keycache *kc, struct client *c, const struct list
                         list_done_fn *done, void *arg)
 {
     bool is_of_dir = args->delimiter && (args->prefix.len == 0 || key_is_marker(args->prefix));
-    struct load *l = load_new(kc, args->prefix, false, is_of_dir);
+    struct load *l = load_new(kc, c, args->prefix, false, is_of_dir);
 
     if (l == NULL)
         return NULL;
@@ -391,7 +463,7 @@ struct op *load_listing(struct keycache *kc, struct client *c, const struct list
     l->start_hash = hash_xxh3(args->start_after);
     l->done.list = done;
     l->arg = arg;
-    return load_started(l, client_list(c, args, on_listed, l));
+    return load_started(l, client_list(l->client, args, on_listed, l));
 }
 
 /* --- ahead --- */
@@ -459,7 +531,8 @@ static bool plan_ahead(struct keycache *kc, const struct read_args *args, struct
     struct trie_node *n = trie_find(kc, args->key, &known), *dir;
 
     if (!kc->live || key_is_marker(args->key) || !keycache_covers(kc, prefix) ||
-        moves_in_the_way(kc, prefix) != 0)
+        moves_in_the_way(kc, prefix) != 0 ||
+        (kc->opts.defers_changes && delegations_cover(kc, prefix, FOR_READING) == 0))
         return false;
     buf_bytes16(keys, prefix);
     if (n != NULL && known == KNOWN_ENTRY && args->want_value && !args->peek)

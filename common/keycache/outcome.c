@@ -4,8 +4,8 @@
  * Usually the stored record simply becomes the base of the next change. Otherwise:
  *
  *   the change was      the next change
- *   merged, superseded  keeps the base that it was made on, so the journal merges it in turn
- *   left out            likewise, and so it is a conflict too
+ *   superseded,         keeps the base that it was made on, and so it is a conflict
+ *   left out
  *   copied              goes to the same copy
  *   lost, withdrawn     gets the old base. It is lost too if it needs the lost bytes
  *
@@ -61,13 +61,6 @@ void conflicts_add(struct keycache *kc, struct span key, struct span copy_key)
         kc->unreported = -ESTALE;
 }
 
-void keycache_note_conflict(struct keycache *kc, struct span key, struct span copy_key)
-{
-    pthread_mutex_lock(&kc->lock);
-    conflicts_add(kc, key, copy_key);
-    pthread_mutex_unlock(&kc->lock);
-}
-
 void conflicts_each(const struct keycache *kc, conflict_fn *visit, void *arg)
 {
     for (struct list *l = kc->conflicts.next; l != &kc->conflicts; l = l->next) {
@@ -111,7 +104,6 @@ void outcome_prepare(struct keycache *kc, struct change *c, struct mutation *m)
     m->last_write = *last_write_of(kc, m->key);
     m->after = &c->sent;
     m->patch = (struct patch){c->keep, c->sent.size, c->extents.at, c->extents.n};
-    m->delta = &c->delta;
     m->outcome =
         c->destination == TO_NOWHERE || kc->is_abandoned ? MUTATION_LOST : MUTATION_PENDING;
     client_saw(kc->opts.client, c->sent.version);
@@ -121,7 +113,8 @@ void outcome_prepare(struct keycache *kc, struct change *c, struct mutation *m)
 
 static bool has_result(const struct mutation *m)
 {
-    return m->outcome == MUTATION_STORED || m->outcome == MUTATION_MERGED || mutation_is_copied(m);
+    return m->outcome == MUTATION_STORED || m->outcome == MUTATION_RENUMBERED ||
+           mutation_is_copied(m);
 }
 
 static bool is_conflict(const struct mutation *m)
@@ -159,8 +152,7 @@ static struct record base_after(const struct change *c, const struct mutation *m
     const struct record *actual = has_result(m) ? &m->result.rec : &m->theirs.rec;
     struct record base = c->sent;
 
-    if (m->outcome == MUTATION_STORED ||
-        (m->outcome == MUTATION_COPIED && m->merged == MERGED_NOTHING))
+    if (m->outcome == MUTATION_STORED || m->outcome == MUTATION_COPIED)
         return *actual;
     base.n_recent = actual->n_recent > 0;
     base.recent[0] = actual->recent[0];
@@ -168,9 +160,9 @@ static struct record base_after(const struct change *c, const struct mutation *m
         base.rdev = actual->rdev;
     if (mutation_is_copied(m))
         base.generation = actual->generation;
-    else if (has_result(m) && m->merged != MERGED_DATA)
+    else if (has_result(m))
         base.root = actual->root;
-    else if (c->delta.flags == 0 && c->delta.written.n == 0)
+    else if (c->keep == m->before->size && c->keep == base.size && c->extents.n == 0)
         base.root = m->before->root;
     return base;
 }
@@ -197,8 +189,6 @@ static void replace_base(struct keycache *kc, struct change *c, const struct mut
 /* A link or a key that is too long cannot follow, and becomes a conflict of its own. */
 static void direct_next(const struct change *c, const struct mutation *m, struct change *next)
 {
-    if (mutation_is_dropped(m))
-        next->delta.flags |= DELTA_REPLACES; /* it was not made on the base that it gets */
     if (mutation_is_dropped(m) && next->keep > 0) {
         next->destination = TO_NOWHERE;
     } else if (destination_after(c, m) != TO_ITS_KEY && next->rec.rec.links.role == LINK_NONE &&

@@ -90,6 +90,7 @@ static void on_stored(void *arg, int err, const struct err *why)
     kc->op = NULL;
     pthread_mutex_lock(&kc->lock);
     kc->storing = NULL;
+    kc->cleared_serial = kc->stored_serial;
     if (is_applied && b->journal.n > 0)
         kc->is_uncleared = err < 0;
     if (err < 0 && !is_applied && !kc->stopped) {
@@ -106,6 +107,7 @@ static void on_stored(void *arg, int err, const struct err *why)
         change_batch_free(b);
     else
         calls_resume(kc, err, why);
+    claims_run(kc);
     store_next(kc);
 }
 
@@ -176,6 +178,7 @@ static int describe_batch(struct keycache *kc, struct change_batch *b)
         return -ENOMEM;
     b->begun = load_begin(kc);
     b->journal = (struct journal_batch){.tree = kc->opts.tree,
+                                        .writer = keycache_writer(kc),
                                         .id = keycache_random(kc),
                                         .mutations = m,
                                         .n = b->volume.n_keys,
@@ -234,6 +237,7 @@ static struct change_batch *take_due(struct keycache *kc)
     assert(kc->op == NULL);
     if (b == kc->open)
         kc->open = NULL;
+    b->begun_us = batches_now_us(kc);
     return kc->storing = b;
 }
 
@@ -272,6 +276,7 @@ void keycache_run(struct keycache *kc)
     assert(kc->woken);
     kc->woken = false;
     pthread_mutex_unlock(&kc->lock);
+    claims_run(kc);
     store_next(kc);
 }
 
@@ -280,7 +285,9 @@ void keycache_stop(struct keycache *kc)
     pthread_mutex_lock(&kc->lock);
     kc->stopped = true;
     pthread_mutex_unlock(&kc->lock);
-    if (kc->opts.defers_changes)
+    if (kc->opts.defers_changes) {
         transport_of(kc)->ops->timer_clear(transport_of(kc), &kc->timer);
+        transport_of(kc)->ops->timer_clear(transport_of(kc), &kc->delegations.timer);
+    }
     op_end_now(kc->op);
 }

@@ -202,25 +202,6 @@ int revision_patch(struct keycache *kc, struct revision *r, struct record rec,
     return err;
 }
 
-int revision_describe(struct revision *r, const struct patch *patch, bool appends)
-{
-    uint64_t old_size = node_record(r->node, r->node->known)->size;
-    struct delta *d = &r->delta;
-    int err = 0;
-
-    d->truncated_to = min_u64(patch->keep, patch->size);
-    if (d->truncated_to < old_size)
-        d->flags = DELTA_RESIZES | DELTA_TRUNCATES;
-    else if (patch->size > old_size)
-        d->flags = appends ? DELTA_APPENDS : DELTA_RESIZES;
-    for (size_t i = 0; err == 0 && i < patch->n_extents; i++) {
-        const struct extent *e = &patch->extents[i];
-
-        err = extents_put(&d->written, (struct extent){.offset = e->offset, .length = e->length});
-    }
-    return err;
-}
-
 struct volume revision_volume(const struct revision *r)
 {
     size_t overhead = r->rec.rec.attrs.len + r->extents.n * sizeof(struct extent);
@@ -239,42 +220,13 @@ void revision_fini(struct revision *r)
 {
     record_copy_fini(&r->rec);
     extents_fini(&r->extents);
-    extents_fini(&r->delta.written);
 }
 
 /* --- changes --- */
 
-static int reserve_for(struct extents *map, const struct extents *added)
-{
-    return added->n > 0 ? extents_reserve(map, map->n + 2 * added->n + 2) : 0;
-}
-
 int change_reserve(struct change *c, const struct revision *r)
 {
-    int err = reserve_for(&c->extents, &r->extents);
-
-    return err < 0 ? err : reserve_for(&c->delta.written, &r->delta.written);
-}
-
-static void put_reserved(struct extents *map, const struct extents *added)
-{
-    int err = put_all(map, added->at, added->n);
-
-    assert(err == 0);
-}
-
-static void delta_add(struct delta *d, const struct delta *later)
-{
-    if (later->flags & DELTA_TRUNCATES) {
-        if (!(d->flags & DELTA_TRUNCATES) || later->truncated_to < d->truncated_to)
-            d->truncated_to = later->truncated_to;
-        extents_truncate(&d->written, later->truncated_to);
-    }
-    d->flags |= later->flags;
-    if (d->flags & DELTA_REPLACES)
-        extents_truncate(&d->written, 0);
-    else
-        put_reserved(&d->written, &later->written);
+    return r->extents.n > 0 ? extents_reserve(&c->extents, c->extents.n + 2 * r->extents.n + 2) : 0;
 }
 
 /* Bytes that a later patch covers go on counting, since their buffer may still be referenced. */
@@ -282,6 +234,7 @@ void change_merge(struct change *c, struct revision *r)
 {
     struct volume volume = revision_volume(r);
     struct record_copy old = c->rec;
+    int err;
 
     if (r->keep > 0) {
         volume.n_bytes += c->volume.n_bytes - old.rec.attrs.len;
@@ -290,8 +243,8 @@ void change_merge(struct change *c, struct revision *r)
     c->volume = volume;
     c->keep = min_u64(c->keep, r->keep);
     extents_truncate(&c->extents, r->keep);
-    put_reserved(&c->extents, &r->extents);
-    delta_add(&c->delta, &r->delta);
+    err = put_all(&c->extents, r->extents.at, r->extents.n);
+    assert(err == 0);
     c->rec = r->rec;
     r->rec = old;
     assert(c->extents.n == 0 || extent_end(&c->extents.at[c->extents.n - 1]) <= c->rec.rec.size);

@@ -120,12 +120,27 @@ bool view_may_answer(const struct keycache *kc, const struct read_args *args)
            (kc->opts.defers_changes || args->caching == CACHE_ALWAYS);
 }
 
+/* Outside the delegations, the cache has nothing to say but the mount's own unstored changes. */
+static bool may_trust(struct keycache *kc, const struct read_args *args)
+{
+    uint8_t marker[KEY_LEN_MAX + 1];
+
+    if (!kc->opts.defers_changes || delegations_cover(kc, args->key, FOR_READING) != 0 ||
+        keycache_has_changes(kc, args->key, false))
+        return true;
+    if (!args->peek || args->key.len > KEY_LEN_MAX)
+        return false;
+    memcpy(marker, args->key.data, args->key.len);
+    marker[args->key.len] = '/';
+    return keycache_has_changes(kc, span_of(marker, args->key.len + 1), false);
+}
+
 struct need view_read(struct keycache *kc, const struct read_args *args, struct read_result *out)
 {
     struct need need = NEED(CLUSTER);
 
     *out = (struct read_result){.followed = kc->live, .cached = true};
-    if (view_may_answer(kc, args) && !calls_are_moving(kc, args->key, false))
+    if (view_may_answer(kc, args) && may_trust(kc, args) && !calls_are_moving(kc, args->key, false))
         need = read_key(kc, args, out);
     if (need.kind != NEED_NOTHING) {
         read_result_fini(out);
@@ -208,7 +223,7 @@ struct need view_list(struct keycache *kc, const struct list_args *args, struct 
     bool usable;
 
     *out = (struct list_result){.followed = kc->live};
-    if (!(kc->opts.defers_changes || args->accepts_cached) ||
+    if (!(args->accepts_cached || delegations_cover(kc, args->prefix, FOR_READING) != 0) ||
         (args->prefix.len > 0 && !key_is_marker(args->prefix)) ||
         calls_are_moving(kc, args->prefix, true))
         return NEED(CLUSTER);

@@ -25,7 +25,7 @@ struct lock_manager_opts {
     struct fence *fence;   /* maintained by the manager */
     const char *host;
     uint32_t lease_ms;
-    bool never_delegates; /* others always see who holds a lock, and a holder needs no feed */
+    bool never_delegates; /* Only for 0.11.0: others see who holds a lock, and it needs no feed */
     /*
      * Unless 0, marks the leases of this mount point, in this process and in earlier ones. Even a
      * non-blocking request waits for such a lease to be revoked, as long as it is not renewed.

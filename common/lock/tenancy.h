@@ -17,7 +17,7 @@ struct tenancy {
     enum tenancy_state state;
     uint64_t id;         /* random; it lasts across reloads */
     uint64_t lock_lease; /* that of the mount's file locks; 0: none */
-    uint64_t tree_lease; /* that of its tree lock; 0: it has no write-behind */
+    uint64_t tree_lease; /* that of old_mounts.h; 0: it has no write-behind */
     uint32_t lease_ms;
     uint32_t pid; /* for display, as is host */
     char host[LOCK_HOST_LEN_MAX + 1];

@@ -33,7 +33,7 @@ enum extension {
     EXT_OVER_QUOTA, /* ERROR with 507: a quota is full, not the disk */
     EXT_QUOTAS,     /* HELLO, STATE and PROMISE: the serial of the quotas, if there are any */
     EXT_DISK_ROOM,  /* HELLO: how much of disk_free new data may still take, in KiB */
-    EXT_FEED,       /* HELLO: the change_stamp() of the last change that the node has stored */
+    EXT_FEED,       /* HELLO, DELEGATE: the change_stamp() of the node's last change */
     EXT_QUEUE, /* STATE, PROMISE, REFUSE, ACCEPTED and TURN: the key's enum queue_report, if any */
     /*
      * HELLO, and with EXT_WORK_TIME: the node's mean time to read the origin of a delta, in
@@ -46,6 +46,12 @@ enum extension {
     EXT_COMPRESSES, /* HELLO: the node takes and serves compressed blocks */
     /* In a READ with MSG_SETTLE: instead check the directories of the key (delegate_moves()). */
     EXT_CHECK_MOVES,
+    /* Delegations. The first three are in a READ, LIST, PREPARE or ACCEPT. */
+    EXT_HOLDER,    /* the id of the write-behind mount that sends it, or whose batch it replays */
+    EXT_FLUSH,     /* it stores what that mount has deferred */
+    EXT_PASSIVE,   /* a READ or LIST that recalls nothing, and so may miss deferred changes */
+    EXT_RECALL,    /* ERROR: the node is well, and will serve once a delegation has ended */
+    EXT_DELEGATES, /* HELLO: a mount may rely on a delegation of this node */
     N_EXTENSIONS,
 };
 

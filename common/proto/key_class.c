@@ -51,23 +51,36 @@ const struct key_rules *key_rules(enum key_class class)
     return &classes[class];
 }
 
-/* Splits a derived key. False: it is of another class, or has no whole number. */
-static bool split(struct span key, uint64_t *number, struct span *subject)
+static bool read_number(const uint8_t text[N_DIGITS], uint64_t *out)
 {
-    const struct key_rules *rules = key_rules(key_class_of(key));
-    size_t head_len = rules->prefix.len + N_DIGITS + 1;
     uint64_t n = 0;
 
-    if (!rules->derived || key.len < head_len || key.data[head_len - 1] != '/')
-        return false;
-    for (size_t i = rules->prefix.len; i < head_len - 1; i++) {
-        const char *digit = memchr(digits, key.data[i], sizeof(digits) - 1);
+    for (size_t i = 0; i < N_DIGITS; i++) {
+        const char *digit = memchr(digits, text[i], sizeof(digits) - 1);
 
         if (digit == NULL)
             return false;
         n = n << 4 | (uint64_t)(digit - digits);
     }
-    *number = n;
+    *out = n;
+    return true;
+}
+
+static void add_number(struct buf *out, uint64_t number)
+{
+    for (unsigned i = 0; i < N_DIGITS; i++)
+        buf_u8(out, (uint8_t)digits[number >> (60 - 4 * i) & 15]);
+}
+
+/* Splits a derived key. False: it is of another class, or has no whole number. */
+static bool split(struct span key, uint64_t *number, struct span *subject)
+{
+    const struct key_rules *rules = key_rules(key_class_of(key));
+    size_t head_len = rules->prefix.len + N_DIGITS + 1;
+
+    if (!rules->derived || key.len < head_len || key.data[head_len - 1] != '/' ||
+        !read_number(key.data + rules->prefix.len, number))
+        return false;
     *subject = span_of(key.data + head_len, key.len - head_len);
     return true;
 }
@@ -101,17 +114,25 @@ void key_derive(struct buf *out, enum key_class class, uint64_t number, struct s
 {
     assert(classes[class].derived && classes[class].prefix.len + N_DIGITS + 1 == DERIVED_HEAD_LEN);
     buf_add_span(out, classes[class].prefix);
-    for (unsigned i = 0; i < N_DIGITS; i++)
-        buf_u8(out, (uint8_t)digits[number >> (60 - 4 * i) & 15]);
+    add_number(out, number);
     buf_u8(out, '/');
     buf_add_span(out, subject);
 }
 
-void key_of_journal(struct buf *out, struct span tree)
+void key_of_journal(struct buf *out, struct span tree, uint64_t writer)
 {
     buf_add_span(out, classes[KEY_JOURNAL].prefix);
     buf_add_span(out, tree);
     buf_add_str(out, "batch");
+    if (writer != 0)
+        add_number(out, writer);
+}
+
+uint64_t key_journal_writer(struct span key)
+{
+    uint64_t writer;
+
+    return key.len > N_DIGITS && read_number(key.data + key.len - N_DIGITS, &writer) ? writer : 0;
 }
 
 void key_of_tenancy(struct buf *out, struct span tree)

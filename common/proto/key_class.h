@@ -72,9 +72,13 @@ uint64_t key_number(struct span key);
 /* Appends a derived key, or with a prefix as the subject, the prefix of such keys. */
 void key_derive(struct buf *out, enum key_class class, uint64_t number, struct span subject);
 
-/* Appends the key of a tree's journal. It does not end in '/', or it would pass for a marker. */
-void key_of_journal(struct buf *out, struct span tree);
-/* The same for its tenancy. */
+/*
+ * Appends the key of the journal that a mount keeps for its tree. writer: the mount's id, or 0 for
+ * an exclusive mount. The key does not end in '/', or it would pass for a marker.
+ */
+void key_of_journal(struct buf *out, struct span tree, uint64_t writer);
+uint64_t key_journal_writer(struct span key);
+/* The same for the tree's tenancy. */
 #define TENANCY_TREE_LEN_MAX 4000U
 void key_of_tenancy(struct buf *out, struct span tree);
 /* Returns the tree of a key or prefix of those classes: the rest of it, up to the last '/'. */

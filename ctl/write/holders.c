@@ -10,8 +10,8 @@
 #include "common/base/clock.h"
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
+#include "common/cluster/old_mounts.h"
 #include "common/cluster/tenancies.h"
-#include "common/cluster/tree_lock.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 
@@ -45,11 +45,14 @@ static int on_tenancy(void *search, struct span tree, const struct stored_tenanc
     return 1;
 }
 
+/* Only for 0.11.0: its write-behind mounts cannot be recalled. */
 static int on_tree_lock(void *search, struct span tree, const struct lock *holder)
 {
     struct search *s = search;
     enum hold hold = holder->type == LOCK_EXCLUSIVE ? HOLD_ALL : HOLD_PART;
 
+    if (!tree_lock_is_of_old_mount(holder))
+        return 0;
     if (hold > s->hold) {
         s->hold = hold;
         err_set(&s->holder, 0,

@@ -303,6 +303,7 @@ void caller_begin_helper(struct caller *who, struct caller *helper)
 
     caller_begin(c, CALL_NONE, 0, 0, who->pid, helper);
     helper->moves = who->moves;
+    helper->is_passive = who->is_passive;
     pthread_mutex_lock(&c->lock);
     helper->helped = who;
     who->has_helpers = true;

@@ -3,13 +3,13 @@
 
 /* clang-format off */
 static const struct policy policies[] = {
-    /*                                trusts  defers   orders   sole    copies     fenced */
-    /*                                cache   changes  changes  writer  conflicts         */
-    [MOUNT_DEFAULT]                = {false,  false,   false,   false,  false,     false},
-    [MOUNT_NOCTO]                  = {true,   false,   false,   false,  false,     false},
-    [MOUNT_WRITE_BEHIND]           = {true,   true,    true,    true,   true,      false},
-    [MOUNT_EXCLUSIVE]              = {false,  false,   false,   false,  false,     true},
-    [MOUNT_EXCLUSIVE_WRITE_BEHIND] = {true,   true,    true,    true,   true,      true},
+    /*                                trusts  defers   orders   fenced */
+    /*                                cache   changes  changes         */
+    [MOUNT_DEFAULT]                = {false,  false,   false,   false},
+    [MOUNT_NOCTO]                  = {true,   false,   false,   false},
+    [MOUNT_WRITE_BEHIND]           = {true,   true,    true,    false},
+    [MOUNT_EXCLUSIVE]              = {false,  false,   false,   true},
+    [MOUNT_EXCLUSIVE_WRITE_BEHIND] = {true,   true,    true,    true},
 };
 /* clang-format on */
 

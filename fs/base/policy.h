@@ -23,14 +23,11 @@ struct policy {
     /*
      * May a change wait in the key cache after its call, even a close? Only a barrier then stores
      * it for certain. Otherwise a close flushes, and a name is stored before its call returns.
+     * Such a mount defers, and trusts its cache, only where core_owns() says so.
      */
     bool defers_changes;
     /* Does the mount order the changes to different files? Otherwise programs do, by fsync. */
     bool orders_changes;
-    /* May the mount assume that nobody else changes its tree? It then holds the tree lock. */
-    bool is_sole_writer;
-    /* Does data for a file that another client has replaced go to a copy? Otherwise it fails. */
-    bool copies_conflicts;
     /*
      * Must no change take effect after a successor has taken the tree? The mount then holds a
      * tenancy, seals what it reads, writes only within the tree, and ends if it loses that.

@@ -37,6 +37,14 @@ static void on_unstamped(void *arg, struct span key, struct ballot version, enum
     unstamped_note(((struct feeding *)arg)->inodes, key, version, kind);
 }
 
+static void on_recall(void *arg, uint64_t tag, struct span prefix)
+{
+    struct feeding *f = arg;
+
+    if (f->keys != NULL)
+        keycache_note_recall(f->keys, tag, prefix);
+}
+
 static void on_live(void *arg, bool live)
 {
     struct feeding *f = arg;
@@ -68,6 +76,7 @@ static void start(struct loop_job *job)
                              .unstamped = on_unstamped,
                              .live = on_live,
                              .partial = on_partial,
+                             .recalled = on_recall,
                              .arg = f,
                              .is_of_mount = true};
 

@@ -437,9 +437,10 @@ static bool chooses_to_read(struct dirtimes *d, const struct storing *s)
 {
     struct dirtime *t = &s->in->time;
     bool is_shared = atomic_exchange(&s->in->is_shared, false), reads;
+    bool is_owned = core_owns_key(d->fs, s->args.key);
 
     pthread_mutex_lock(&d->lock);
-    reads = !is_urgent_locked(d) && !d->fs->policy.is_sole_writer &&
+    reads = !is_urgent_locked(d) && !is_owned &&
             (t->step == DIRTIME_COMPARE || (t->step == DIRTIME_BEGIN && is_shared));
     if (reads)
         t->sent_ns = t->changed_ns;

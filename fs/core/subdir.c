@@ -166,7 +166,7 @@ void subdir_note_move(struct fs *fs)
 static int follow(struct fs *fs, struct caller *who, struct span prefix, struct departure left,
                   struct buf *out)
 {
-    bool holds_tree = fs->policy.is_sole_writer || fs->policy.is_fenced;
+    bool holds_tree = fs->policy.defers_changes || fs->policy.is_fenced;
     struct span to = span_of(prefix.data, left.len);
     struct read_result res = {0};
     int err = holds_tree ? -ENOENT : LOOK_AGAIN;

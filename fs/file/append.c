@@ -145,14 +145,13 @@ static bool may_continue(const struct piece *piece, size_t n_buffers)
     return may_be_full(piece->data.len, n_buffers);
 }
 
-static enum append_state state_after(const struct caller *who, const struct file *f,
-                                     const struct piece *piece)
+static enum append_state state_after(const struct caller *who, const struct piece *piece)
 {
     if (piece->appender == NULL)
         return APPEND_ENDED;
     if (may_continue(piece, 1))
         return APPEND_PAUSED;
-    if (who->pid == 0 || f->fs->policy.is_sole_writer || !may_continue(piece, IOV_MAX))
+    if (who->pid == 0 || !may_continue(piece, IOV_MAX))
         return APPEND_ENDED;
     return may_continue(piece, inspect_write_buffers(who->pid)) ? APPEND_PAUSED : APPEND_ENDED;
 }
@@ -182,7 +181,7 @@ static bool continue_locked(const struct caller *who, struct file *f, const stru
 void append_begin_piece(const struct caller *who, struct file *f, struct piece *piece)
 {
     piece->begun_tick = tick_after(f, 0);
-    piece->next = state_after(who, f, piece);
+    piece->next = state_after(who, piece);
     piece->number = piece->next == APPEND_PAUSED ? inspect_write_call(who->pid) : 0;
     file_lock(f);
     piece->continues_call = !append_excludes_locked(who, f) && continue_locked(who, f, piece);

@@ -249,7 +249,7 @@ int file_take_loss(struct handle *h, enum loss_report by)
     int err = 0;
 
     if (f->fs->losses.n == 0 &&
-        !f->fs->policy.copies_conflicts) /* a conflict is reported like a loss */
+        !f->fs->policy.defers_changes) /* a conflict is reported like a loss */
         return file_fatal_error(f);
     file_lock(f);
     if (by == REPORT_BY_FSYNC || h->loss.fails_close) {
@@ -407,7 +407,7 @@ bool failure_on_commit_locked(struct file *f, enum commit_cause cause)
     failure_drop_blank_locked(f);
     if (f->n_batches == 0)
         return false;
-    if (err == BOUND_DIVERTED || conflict_needs_copy_locked(f)) { /* the data goes to the copy */
+    if (err == BOUND_DIVERTED) { /* the data goes to the copy */
         failure_clear_locked(f);
         return false;
     }

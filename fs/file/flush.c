@@ -30,7 +30,7 @@ struct flush {
     enum flush_state state;
 };
 
-enum step { STEP_SUCCEED, STEP_FAIL, STEP_WAIT, STEP_COPY, STEP_AWAIT_MOVE, STEP_COMMIT };
+enum step { STEP_SUCCEED, STEP_FAIL, STEP_WAIT, STEP_AWAIT_MOVE, STEP_COMMIT };
 
 static struct flush *flush_at(struct list *link)
 {
@@ -49,12 +49,9 @@ static enum step next_step_locked(struct file *f, const struct flush *flush)
         return STEP_WAIT;
     if (f->entry.inode->state == INODE_UNLINKED)
         return STEP_SUCCEED;
-    if (conflict_needs_copy_locked(f))
-        return STEP_COPY;
     if (fs_is_moving(f->fs, flush->who, f->entry.inode)) /* a commit now would stay behind */
         return STEP_AWAIT_MOVE;
-    return !f->fs->policy.is_sole_writer && append_delays_commit_locked(f) ? STEP_WAIT
-                                                                           : STEP_COMMIT;
+    return append_delays_commit_locked(f) ? STEP_WAIT : STEP_COMMIT;
 }
 
 /* Time spent waiting for a background commit that failed counts against a flush's timeout. */
@@ -128,7 +125,7 @@ int file_flush_through(struct caller *who, struct file *f, uint64_t serial)
             err = file_wait(who, f);
         } else {
             file_unlock(f);
-            err = step == STEP_COPY ? conflict_make_copy(who, f) : await_move(who, f);
+            err = await_move(who, f);
             file_lock(f);
         }
     }

@@ -17,7 +17,7 @@
 
 static bool count_matters(const struct file *f, const struct meta *view)
 {
-    return !f->fs->policy.is_sole_writer && (view->n_links > 1 || f->entry.inode->has_lost_link);
+    return view->n_links > 1 || f->entry.inode->has_lost_link;
 }
 
 /* A lower size would make the kernel drop dirty pages, and a new one would expose stale ones. */
@@ -85,9 +85,8 @@ int file_check_link_count(struct caller *who, struct file *f, struct span key)
     struct file_status status = file_status(f);
     uint64_t name = hash_xxh3(key) ^ (uint64_t)who->pid;
 
-    if (end_refusal(f->fs, name) || f->fs->policy.is_sole_writer || !status.in_use ||
-        status.meta.n_links <= 1 || !may_be_within_walk(who, d->synced_us) ||
-        may_be_within_walk(who, f->fs->walk_refused_us))
+    if (end_refusal(f->fs, name) || !status.in_use || status.meta.n_links <= 1 ||
+        !may_be_within_walk(who, d->synced_us) || may_be_within_walk(who, f->fs->walk_refused_us))
         return 0;
     /* This leaves no sync that could overtake the next lookup too. */
     (void)file_sync_kernel(f->fs, who, f, SYNC_SIZE, &status.meta);

@@ -3,7 +3,8 @@
  *
  * Written data waits in its open file. So each change first commits the other dirty files, which
  * takes no request. The cache then holds a prefix of the mount's changes at any moment, and can end
- * a batch whenever it likes.
+ * a batch whenever it likes. Outside the delegations a commit is a synced round, so open files
+ * there are left out, except at barriers.
  */
 #include "fs/core/dirtime.h"
 #include "fs/file/internal.h"
@@ -27,18 +28,21 @@ int order_bound(struct caller *who, struct file *f)
     return n_bytes >= UNCOMMITTED_MAX ? file_flush(who, f) : 0;
 }
 
+enum ordered_files { OWNED_FILES, ALL_FILES };
+
 /* Data that can never be stored must not hold the other files up. */
-static int commit_in_order(struct fs *fs, struct caller *who, uint64_t id)
+static int commit_in_order(struct fs *fs, struct caller *who, uint64_t id, enum ordered_files which)
 {
     struct inode *in = inode_get(fs->inodes, id);
-    struct file *f = in != NULL ? inode_file(fs->inodes, in) : NULL;
+    bool is_ordered = in != NULL && (which == ALL_FILES || core_owns(fs, in));
+    struct file *f = is_ordered ? inode_file(fs->inodes, in) : NULL;
     int err = 0;
 
     if (f != NULL) {
         bool can_store;
 
         file_lock(f);
-        can_store = !inode_is_gone(in) || conflict_needs_copy_locked(f);
+        can_store = !inode_is_gone(in);
         writeback_update_locked(fs, f); /* which takes any other file off the list */
         file_unlock(f);
         err = can_store ? file_flush(who, f) : 0;
@@ -48,13 +52,14 @@ static int commit_in_order(struct fs *fs, struct caller *who, uint64_t id)
     return err == -ESTALE || err == -ENOLCK ? 0 : err;
 }
 
-static int commit_others(struct fs *fs, struct caller *who, const struct inode *changed)
+static int commit_others(struct fs *fs, struct caller *who, const struct inode *changed,
+                         enum ordered_files which)
 {
     struct buf ids = {0};
     int err = fs->policy.orders_changes ? writeback_list_dirty(fs->writeback, changed, &ids) : 0;
 
     for (struct cursor c = cursor_of(buf_span(&ids)); err == 0 && cursor_left(&c) > 0;)
-        err = commit_in_order(fs, who, cursor_u64(&c));
+        err = commit_in_order(fs, who, cursor_u64(&c), which);
     buf_fini(&ids);
     return err;
 }
@@ -63,7 +68,7 @@ int file_order(struct fs *fs, struct caller *who, const struct inode *changed)
 {
     int err = start_gate_pass(&fs->gate, who, TO_CHANGE);
 
-    return err < 0 ? err : commit_others(fs, who, changed);
+    return err < 0 ? err : commit_others(fs, who, changed, OWNED_FILES);
 }
 
 /* --- changes that a crash would lose --- */
@@ -109,7 +114,7 @@ static int report_loss(struct caller *who)
 
 int fs_barrier(struct fs *fs, struct caller *who, enum barrier_kind kind)
 {
-    int err = commit_others(fs, who, NULL);
+    int err = commit_others(fs, who, NULL, ALL_FILES);
 
     if (err == 0)
         err = cluster_barrier(fs->cluster, kind, who->waiter, &who->why);

@@ -211,9 +211,8 @@ int spill_admit(struct caller *who, struct file *f, bool will_read)
     if (!f->fs->spill->lacks_room || !exceeds(f->fs->spill, UNSPILLED_FACTOR))
         return 0;
     file_lock(f);
-    keeps_contents =
-        (will_read || file_users_locked(f).n_readers > 0 || f->fs->policy.copies_conflicts) &&
-        inode_attrs(f->fs->inodes, f->entry.inode).meta.size <= CHUNK_SIZE;
+    keeps_contents = (will_read || file_users_locked(f).n_readers > 0) &&
+                     inode_attrs(f->fs->inodes, f->entry.inode).meta.size <= CHUNK_SIZE;
     file_unlock(f);
     if (!keeps_contents)
         return 0;

@@ -141,10 +141,9 @@ bool request_succeeds(fuse_req_t req, struct caller *who, int err)
     return code == 0;
 }
 
-static unsigned name_timeout_s(const struct mount *m, const struct fs_entry *e)
+static unsigned name_timeout_s(const struct fs_entry *e)
 {
-    bool may_move = S_ISDIR(e->st.st_mode) && !m->fs->policy.is_sole_writer && !snapfs_has(e->id) &&
-                    !control_has(e->id);
+    bool may_move = S_ISDIR(e->st.st_mode) && !snapfs_has(e->id) && !control_has(e->id);
 
     return may_move && e->name_s > DIR_NAME_TIMEOUT_S ? DIR_NAME_TIMEOUT_S : e->name_s;
 }
@@ -163,7 +162,7 @@ void fill_entry(const struct mount *m, const struct fs_entry *e, struct fuse_ent
         attr_s =
             m->attr_timeout_s < NEW_ATTR_TIMEOUT_MAX_S ? m->attr_timeout_s : NEW_ATTR_TIMEOUT_MAX_S;
     *out = (struct fuse_entry_param){
-        .ino = e->id, .attr = e->st, .attr_timeout = attr_s, .entry_timeout = name_timeout_s(m, e)};
+        .ino = e->id, .attr = e->st, .attr_timeout = attr_s, .entry_timeout = name_timeout_s(e)};
 }
 
 /* The kernel has forgotten the inode, or never heard of it. */

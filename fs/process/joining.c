@@ -153,7 +153,7 @@ int join_later(struct joining *j)
     /* Writes of mapped pages proceed even if start_gate_pass() fails. */
     if (fs->policy.defers_changes)
         keycache_refuse_changes(cluster_keycache(fs->cluster), -EHOSTDOWN,
-                                "the mount has not locked its tree yet");
+                                "the mount has not joined the cluster yet");
     return bg_task_start(&j->task, &type, j);
 }
 

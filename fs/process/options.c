@@ -659,7 +659,7 @@ static int check_exclusive(const struct options *o, struct err *err)
     return refuse_contrary("exclusive", contrary, err);
 }
 
-/* Refuses what writebehind contradicts, and sets what it implies. */
+/* Refuses what writebehind contradicts. */
 static int apply_writebehind(struct options *o, struct err *err)
 {
     const struct contrary_option contrary[] = {
@@ -673,11 +673,7 @@ static int apply_writebehind(struct options *o, struct err *err)
         {0},
     };
 
-    if (refuse_contrary("writebehind", contrary, err) < 0)
-        return -EINVAL;
-    if (o->overwrite == OVERWRITE_ATOMIC)
-        o->overwrite = OVERWRITE_IN_PLACE;
-    return 0;
+    return refuse_contrary("writebehind", contrary, err);
 }
 
 /* Refuses what snapshot contradicts, and sets what it implies. mount(8) always passes ro or rw. */

@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <pwd.h>
+#include <unistd.h>
 
 #include "common/activity/actor.h"
 #include "common/base/log.h"
@@ -62,7 +63,7 @@ static void stop_tree_hold(void *arg)
     tree_hold_stop(&s->hold, stop_feeding, s);
 }
 
-/* Stops the file locks, the tree lock and the change feed, which share one I/O thread, in turn. */
+/* Stops the file locks, the tree's hold and the change feed, which share one I/O thread, in turn. */
 static void stop_guests(void *feeding, void (*idle)(void *arg), void *idle_arg)
 {
     struct server *s = container_of(feeding, struct server, feeding);
@@ -86,8 +87,14 @@ static int open_cluster(struct server *s, struct err *why)
                                 .guest_start = feeding_guest_start,
                                 .guest_stop = stop_guests,
                                 .arg = &s->feeding};
-    int err = cluster_open(&opts, &s->cluster, why);
+    int err;
 
+    if (s->opts->policy.defers_changes) {
+        if (getentropy(&opts.holder, sizeof(opts.holder)) < 0)
+            return err_set(why, -EIO, "no randomness: %s", strerror(errno));
+        opts.holder |= 1;
+    }
+    err = cluster_open(&opts, &s->cluster, why);
     return err < 0 ? err_wrap(why, err, "%s", s->opts->config) : 0;
 }
 
@@ -411,6 +418,8 @@ void server_fini(struct server *s, enum server_end end)
 
     assert(s->phase == SERVER_STOPPED);
     connection_close(&s->connection);
+    if (s->cluster != NULL)
+        cluster_return_delegations(s->cluster);
     if (end == END_MOUNT)
         tree_hold_release(&s->hold);
     else

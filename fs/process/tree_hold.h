@@ -1,9 +1,8 @@
 /*
- * tree_hold.h - keeps other mounts of the same kind out of a mount's directory tree.
+ * tree_hold.h - what a mount needs of its directory tree before it serves.
  *
- * The policy decides what the mount holds: a tenancy if it is fenced (tenant.h), the tree lock if
- * it is the sole writer (tree_lock.h), both, or neither. Released mounts know those two stored
- * forms, which do not exclude each other. Two mounts with one each only log that they share a tree.
+ * An exclusive mount takes the tenancy (tenant.h). A write-behind mount keeps those of the previous
+ * release out (old_mounts.h), and replays the journals that others have left.
  */
 #ifndef KVFS_FS_PROCESS_TREE_HOLD_H
 #define KVFS_FS_PROCESS_TREE_HOLD_H
@@ -17,7 +16,8 @@ struct tree_hold {
     const struct options *opts;
     struct mount *mount;
     struct tenant *tenant; /* each may be NULL */
-    struct tree_lock *tree_lock;
+    struct old_mounts_bar *bar;
+    struct waiter *waiter;
     enum { TAKEN_NOTHING, TAKEN_TENANCY, TAKEN_ALL } taken;
     struct state_slot saved_lease;
     struct bg_task overlap_watch;

@@ -31,7 +31,7 @@ void fs_close_files(struct fs *fs);
 void fs_close_dirs(struct fs *fs);
 /* Call before unlink and rmdir. If names are being removed in the order of an open listing, as by
  * rm -r, prepares the deletion of the next ones in one batch. Never blocks. (dir.c) */
-void fs_prepare_unlinks(struct fs *fs, const struct inode *dir, const char *name);
+void fs_prepare_unlinks(struct fs *fs, struct inode *dir, const char *name);
 /*
  * Keeps a time that was stored late from changing a directory under the thread that has it open.
  * True: *m is such a time, for this thread or another. (dir.c)

@@ -724,7 +724,7 @@ void place_follow(struct fs *fs, struct caller *who, struct span key)
 
 void place_join_refusal(struct fs *fs, struct caller *who, struct span prefix)
 {
-    struct inode *dir = fs->policy.is_sole_writer ? NULL : inode_anchor(fs->inodes, prefix);
+    struct inode *dir = core_owns_key(fs, prefix) ? NULL : inode_anchor(fs->inodes, prefix);
 
     if (dir != NULL) {
         (void)place_prove(fs, who, prefix, who->begun_us);

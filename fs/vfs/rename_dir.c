@@ -113,13 +113,14 @@ static int move_alone(struct fs *fs, struct caller *who, struct inode *dir, stru
                       struct inode *const parents[2])
 {
     int err = fs_has_pending(fs, args->to) ? -ENOTEMPTY : store_tree(fs, who, args->from);
+    bool was_owned = core_owns_key(fs, args->from);
     struct buf moved = {0};
 
     if (err == 0)
         err = dir_keep(fs, who, dir);
     if (err == 0)
         err = move_if_room(fs, who, args, parents, &moved);
-    if (err == 0 && !fs->policy.is_sole_writer)
+    if (err == 0 && !was_owned && !core_owns_key(fs, args->to)) /* a deferred move names no files */
         leave_unmoved_files(fs, args->from, &moved);
     buf_fini(&moved);
     if (err == 0)

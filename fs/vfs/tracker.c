@@ -87,6 +87,7 @@ static bool begin_work_locked(struct lane *lane, struct caller *who)
     if (t->state == TRACKER_STOPS)
         return false;
     caller_begin(t->callers, CALL_NONE, 0, 0, 0, who);
+    who->is_passive = true;
     lane->who = who;
     pthread_mutex_unlock(&t->lock);
     return true;

@@ -292,7 +292,8 @@ int replica_pause(struct replica_request *rq, struct reply *out)
     promises_lock_all(rq->r->promises); /* waits for the stores in flight */
     pthread_mutex_lock(&c->lock);
     v = find_locked(c, rq->m.cut);
-    if (v == NULL && request_check_current(rq) == 0 && admit_locked(c, rq) == 0)
+    if (v == NULL && request_check_current(rq) == 0 && admit_locked(c, rq) == 0 &&
+        delegating_check_pause(rq) == 0)
         (void)open_locked(c, rq, &v);
     a.view = v != NULL ? v->token : 0;
     pthread_mutex_unlock(&c->lock);

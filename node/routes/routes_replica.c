@@ -332,7 +332,9 @@ static void raw_settle(struct raw *w)
         raw_check_moves(w, m->key);
         return;
     }
-    w->settle = (struct read_args){.key = m->key, .raw = true, .resolve = m->flags & MSG_RESOLVE};
+    /* The sender has recalled what it had to. It may be the holder, in the middle of a flush. */
+    w->settle = (struct read_args){
+        .key = m->key, .raw = true, .resolve = m->flags & MSG_RESOLVE, .is_passive = true};
     res.err = m->flags & MSG_PARENTS
                   ? cluster_store_parents_async(w->task.service->cluster, &w->settle, on_parents, w)
                   : cluster_read_async(w->task.service->cluster, &w->settle, on_settled, w);

@@ -145,6 +145,18 @@ static void add_change(struct watch_task *w, const struct change *c)
     line_end(&j);
 }
 
+static void add_recall(struct watch_task *w, const struct change *c)
+{
+    struct json j = {.out = &w->lines};
+
+    if (!w->watcher.is_of_mount || !is_watched(w, c->key))
+        return;
+    line_begin(&j, w);
+    json_field_key(&j, "recall", c->key);
+    peers_json_hex(&j, "holder", c->group);
+    line_end(&j);
+}
+
 static void add_heartbeat(struct watch_task *w)
 {
     struct json j = {.out = &w->lines};
@@ -200,7 +212,7 @@ static int fill_changes(struct watch_task *w)
             }
             c.key = scope_watched_key(&w->task.grant.scope, c.key);
             if (c.key.len > 0)
-                add_change(w, &c);
+                (c.cause == CAUSE_RECALL ? add_recall : add_change)(w, &c);
         }
     } while (w->batch.len > 0 && w->lines.len == 0);
     return 0;

@@ -13,6 +13,7 @@
 #include "common/client/journal/journal.h"
 #include "common/proto/key_class.h"
 #include "node/replica/collector.h"
+#include "node/replica/tables/grants.h"
 #include "node/upkeep/cleanup.h"
 #include "node/upkeep/quota_sync.h"
 #include "node/upkeep/reaper.h"
@@ -55,6 +56,7 @@ enum {
     BACKUPS,
     REPAIR,
     TASK_TIMES,
+    DELEGATIONS,
     N_TASKS
 };
 
@@ -77,6 +79,11 @@ struct upkeep {
     struct reaper *reaper;
     struct cleanup cleanup;
     struct watchlist *moves, *journals;
+    struct replayer {
+        struct client *client;
+        struct span journal; /* this and the next are of its present work */
+        uint64_t holder;
+    } of_abandoned, of_expired;
     struct redating redating;
     struct expirer expirer;
     struct quota_sync quota_sync;
@@ -177,6 +184,11 @@ void upkeep_quotas(void *arg)
 
     up->quota_sync.is_stale = true;
     bg_task_wake(&up->tasks[QUOTAS]);
+}
+
+void upkeep_grant(void *up)
+{
+    bg_task_wake(&((struct upkeep *)up)->tasks[DELEGATIONS]);
 }
 
 bool upkeep_is_dead_key(void *arg, struct span key)
@@ -324,6 +336,7 @@ void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opt
         (struct cleanup){.replica = replica, .clock = up->opts.clock, .self = up->opts.self};
     out->self_state = self_state;
     out->on_hello = on_hello;
+    out->has_passive_guest = true; /* repair recalls only to complete an unfinished write */
     out->guest_start = guest_start;
     out->guest_stop = guest_stop;
     out->arg = up;
@@ -388,21 +401,65 @@ static int complete_moves(void *up, struct bg_step *step)
     return watchlist_step(((struct upkeep *)up)->moves, complete_move, up, step);
 }
 
-static struct op *start_replay(struct client *c, void *key, op_done_fn *done, void *arg)
+/* A replay passes the delegations of the batch's own mount, and recalls any other. */
+static struct op *start_replay(struct client *c, void *replayer, op_done_fn *done, void *arg)
 {
-    return journal_replay(c, *(struct span *)key, done, arg);
+    const struct replayer *r = replayer;
+
+    (void)c;
+    client_act_for(r->client, key_journal_writer(r->journal));
+    return journal_replay(r->client, r->journal, done, arg);
+}
+
+static struct op *start_settling(struct client *c, void *replayer, op_done_fn *done, void *arg)
+{
+    const struct replayer *r = replayer;
+
+    (void)c;
+    client_act_for(r->client, r->holder);
+    return journal_settle(r->client, r->journal, done, arg);
+}
+
+static void log_failed_replay(struct span key, int err, const struct err *why)
+{
+    struct span tree = key_tree(key);
+
+    if (err < 0 && err != -EINTR)
+        log_event(EVENT_REPLAY_FAILED, "tree=%s reason=%s", log_quote(tree.data, tree.len),
+                  log_text(why->msg));
 }
 
 static int replay_journal(void *arg, struct span key, struct err *why)
 {
     struct upkeep *up = arg;
-    struct span tree = key_tree(key);
-    int err = cluster_run(up->cluster, start_replay, &key, up->waiters[JOURNALS], why);
+    int err;
 
-    if (err < 0 && err != -EINTR)
-        log_event(EVENT_REPLAY_FAILED, "tree=%s reason=%s",
-                  log_quote(tree.data, tree.len), log_text(why->msg));
+    up->of_abandoned.journal = key;
+    err = cluster_run(up->cluster, start_replay, &up->of_abandoned, up->waiters[JOURNALS], why);
+    log_failed_replay(key, err, why);
     return err == -EILSEQ ? 0 : err;
+}
+
+/* After a failure others get in all the same: they may have to free the disks. */
+static void settle_journal(void *arg, struct span key, uint64_t holder)
+{
+    struct upkeep *up = arg;
+    struct err why;
+    int err;
+
+    up->of_expired.journal = key;
+    up->of_expired.holder = holder;
+    err = cluster_run(up->cluster, start_settling, &up->of_expired, up->waiters[DELEGATIONS], &why);
+    log_failed_replay(key, err, &why);
+}
+
+static int expire_delegations(void *arg, struct bg_step *step)
+{
+    struct upkeep *up = arg;
+
+    step->pause_us = replica_expire_delegations(up->replica, settle_journal, up);
+    step->n_done = grants_counts(replica_grants(up->replica)).n_expired;
+    return BG_IDLE;
 }
 
 static int replay_journals(void *up, struct bg_step *step)
@@ -568,6 +625,7 @@ static const struct bg_type types[N_TASKS] = {
     [BACKUPS] = {"backups", "reads", .step = follow_backups},
     [REPAIR] = {"repair", "comparisons", follow_repair, .delay_us = REPAIR_LOOK_US},
     [TASK_TIMES] = {"task-times", "checks", .step = save_times},
+    [DELEGATIONS] = {"delegations", "delegations", .step = expire_delegations},
 };
 
 /* A walk reads less than the scrub, so an operator who allows for a slow disk covers both. */
@@ -685,6 +743,10 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     up->cluster = cluster;
     turn_queues_on_earlier(replica_turns(up->replica), on_earlier_turn, up);
     err = up->snapshot_tasks == NULL || up->reaper == NULL ? -ENOMEM : 0;
+    if (err == 0)
+        err = cluster_add_client(cluster, STANCE_FLUSHING, &up->of_abandoned.client);
+    if (err == 0)
+        err = cluster_add_client(cluster, STANCE_FLUSHING, &up->of_expired.client);
     for (unsigned i = 0; i < N_TASKS && err == 0; i++)
         err = bg_task_start(&up->tasks[i], &types[i], up);
     return err;

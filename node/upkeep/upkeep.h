@@ -25,7 +25,7 @@ struct upkeep_opts {
 };
 
 /*
- * Call them in this order. At the start: upkeep_new(); replica_open(), with the next five as its
+ * Call them in this order. At the start: upkeep_new(); replica_open(), with the next six as its
  * callbacks and the upkeep as their arg; upkeep_guest(); cluster_open(), with the options that it
  * filled in; upkeep_start(). At the end: upkeep_stop(), before the cluster is stopped;
  * upkeep_free(), after it is closed.
@@ -37,6 +37,7 @@ void upkeep_work(void *arg, struct span key, bool unfinished);
 /* True if this node has stored a move from or to a directory above the key. Does not block. */
 bool upkeep_knows_move(struct upkeep *up, struct span key);
 void upkeep_quotas(void *arg);
+void upkeep_grant(void *arg);
 bool upkeep_is_dead_key(void *arg, struct span key);
 void upkeep_guest(struct upkeep *up, struct replica *replica, struct cluster_opts *out);
 int upkeep_start(struct upkeep *up, struct cluster *cluster);

@@ -130,8 +130,6 @@ void task_conclude(struct task *t, enum mutation_outcome outcome, const struct r
     if (record_replace(is_ours ? &m->result : &m->theirs, rec) < 0 ||
         (is_ours && t->a->phase == PHASE_COPIES && buf_set(&m->copy_key, buf_span(&t->key)) < 0))
         task_fail(t, -ENOMEM, NULL);
-    else if (outcome == MUTATION_STORED && m->merged != MERGED_NOTHING)
-        m->outcome = MUTATION_MERGED;
     else
         m->outcome = outcome;
 }
@@ -165,38 +163,6 @@ static enum mutation_outcome evaluate(const struct task *t, const struct record 
     return redo_outcome(t->a->set, t->rd, cur, other_appliers(t));
 }
 
-/*
- * Only the writer merges, since the journal does not say what the programs did. It must be certain
- * that the change is not applied yet, or it would append twice. Its write has the change's usual
- * id, so a later replay finds that applied. One that runs at the same time may add a needless copy.
- */
-static bool may_merge(const struct task *t, const struct record *cur)
-{
-    enum appliers others = other_appliers(t);
-
-    if (t->rd->report == NULL || others == APPLIERS_DECIDE || arrival_of(t) != NULL ||
-        record_is_recent(cur, redo_id(t->a->set, t->rd)))
-        return false;
-    return others == APPLIERS_NONE || redo_would_show(t->rd, cur);
-}
-
-static int draft_merge(struct task *t, const struct record *cur, struct draft *next)
-{
-    struct mutation *m = t->rd->report;
-    int err;
-
-    if (t->merge == NULL && (t->merge = calloc(1, sizeof(*t->merge))) == NULL)
-        return -ENOMEM;
-    err = merge_mutation(m, cur, t->merge);
-    if (err < 0)
-        return err == -ESTALE ? -EALREADY : err;
-    if (t->merge->taken > m->merged) /* any of its drafts may be the one that is stored */
-        m->merged = t->merge->taken;
-    next->rec = t->merge->rec;
-    next->patch = &t->merge->patch;
-    return 0;
-}
-
 static int change_edit(void *ctx, const struct record *cur, struct value cur_value,
                        struct draft *next)
 {
@@ -205,7 +171,7 @@ static int change_edit(void *ctx, const struct record *cur, struct value cur_val
 
     (void)cur_value;
     if (evaluate(t, cur) != MUTATION_PENDING)
-        return may_merge(t, cur) ? draft_merge(t, cur, next) : -EALREADY;
+        return -EALREADY;
     next->rec = t->rd->after;
     if (redo_deletes(t->rd)) {
         next->by = tombstone_process(&t->rd->after);
@@ -258,18 +224,13 @@ static void on_changed(void *arg, struct write_result *res)
         task_conclude(t, MUTATION_SUPERSEDED, rec);
     else
         take_verdict(t, rec);
-    if (res->err == -EFBIG && t->merge != NULL) /* the next attempt makes a copy instead */
-        t->rd->report->delta = NULL;
     job_slot_ended(slot);
 }
 
 static struct op *start_change(struct task *t, struct window_slot *slot)
 {
-    const struct delta *d = t->rd->report != NULL ? t->rd->report->delta : NULL;
-    struct write_args args = {.key = t->rd->key,
-                              .edit = change_edit,
-                              .id = redo_id(t->a->set, t->rd),
-                              .patches = d != NULL && d->written.n > 0};
+    struct write_args args = {
+        .key = t->rd->key, .edit = change_edit, .id = redo_id(t->a->set, t->rd)};
 
     return task_write(t, args, on_changed, slot);
 }
@@ -427,9 +388,6 @@ static void applying_finish(struct job *job, int err)
     for (size_t i = 0; a->tasks != NULL && i < a->set->n; i++) {
         buf_fini(&a->tasks[i].key);
         overlay_fini(&a->tasks[i].overlay);
-        if (a->tasks[i].merge != NULL)
-            merge_fini(a->tasks[i].merge);
-        free(a->tasks[i].merge);
     }
     free(a->tasks);
     id_map_fini(&a->arrivals);

@@ -3,7 +3,6 @@
 #define KVFS_COMMON_CLIENT_JOURNAL_APPLYING_H
 
 #include "common/client/blocks/overlay.h"
-#include "common/client/journal/merge.h"
 #include "common/client/journal/steps.h"
 
 /* In this order a reader finds no entry without its directory, and no file without a name. */
@@ -28,7 +27,6 @@ struct task {
     uint64_t begun_us;   /* its last step */
     bool occupied;       /* a marker with another client's keys below it */
     bool has_twin;       /* it stores a renamed file, which the old key has kept too */
-    struct merge *merge; /* of its last edit; NULL: there has been none */
     enum copy_kind copy_kind;
     struct buf key;         /* of its conflict copy; in a survey, the last one that was listed */
     struct overlay overlay; /* the value of the copy ... */

@@ -1,5 +1,5 @@
 /*
- * conflict.c - keeps both versions of a file when a change cannot be merged with another client's.
+ * conflict.c - keeps both versions of a file when another client has changed it meanwhile.
  *
  * Theirs stays under the key, and ours becomes a file with an inode number of its own: a copy next
  * to it, or the new name if we have renamed it. Names and numbers derive from the change's id, so
@@ -128,7 +128,7 @@ static void on_renumbered(void *arg, struct write_result *res)
     if (res->err < 0 && res->err != -EALREADY)
         task_fail(t, res->err, &res->why);
     else if (record_is_live(rec) && rec->recent[0] == derived_id(t))
-        task_conclude(t, MUTATION_MERGED, rec);
+        task_conclude(t, MUTATION_RENUMBERED, rec);
     job_slot_ended(slot);
 }
 

@@ -1,4 +1,4 @@
-/* journal.c - what the writer of a batch does: rebase, commit, apply, clear (see journal.h). */
+/* journal.c - what the writer of a batch does: commit, apply, clear (see journal.h). */
 #include "common/client/journal/journal.h"
 
 #include <assert.h>
@@ -13,7 +13,6 @@
 
 enum step {
     STEP_VACATE,
-    STEP_REBASE,
     STEP_PLAN,
     STEP_COMMIT,
     STEP_APPLY,
@@ -24,8 +23,7 @@ enum step {
 
 /* The steps of one call of journal_store(). It plans again only with fewer mutations. */
 static const unsigned steps[] = {
-    [STEP_VACATE] = TO(STEP_REBASE),
-    [STEP_REBASE] = TO(STEP_PLAN),
+    [STEP_VACATE] = TO(STEP_PLAN),
     [STEP_PLAN] = TO(STEP_COMMIT) | TO(STEP_APPLY),
     [STEP_COMMIT] = TO(STEP_APPLY) | TO(STEP_FIND_LOST),
     [STEP_APPLY] = TO(STEP_CLEAR) | TO(STEP_PLAN),
@@ -57,13 +55,7 @@ void mutation_fini(struct mutation *m)
     record_copy_fini(&m->result);
     record_copy_fini(&m->theirs);
     buf_fini(&m->copy_key);
-    if (m->rebased != NULL) {
-        record_copy_fini(&m->rebased->before);
-        record_copy_fini(&m->rebased->after);
-        pinned_unref(m->rebased->value.source);
-    }
-    free(m->rebased);
-    m->rebased = NULL;
+    record_copy_fini(&m->base);
 }
 
 static bool needs_journal(const struct journal_batch *b)
@@ -192,15 +184,8 @@ static void storing_step(struct job *job)
 
     switch (s->step) {
     case STEP_VACATE:
-        TRANSITION(steps, s->step, STEP_REBASE);
-        job_await(job, journal_vacate(job, b));
-        break;
-    case STEP_REBASE:
         TRANSITION(steps, s->step, STEP_PLAN);
-        if (b->n > 1)
-            job_await(job, journal_rebase(job, b));
-        else
-            job_yield(job);
+        job_await(job, journal_vacate(job, b));
         break;
     case STEP_PLAN:
         err = plan(s);
@@ -253,7 +238,7 @@ struct op *journal_store(struct client *c, struct journal_batch *batch, op_done_
     struct buf key = {0};
     struct storing *s;
 
-    key_of_journal(&key, batch->tree);
+    key_of_journal(&key, batch->tree, batch->writer);
     s = key.err == 0 ? job_new_untimed(&type, c, buf_span(&key), done, arg) : NULL;
     buf_fini(&key);
     if (s == NULL)
@@ -267,6 +252,6 @@ struct op *journal_store(struct client *c, struct journal_batch *batch, op_done_
     else if (!ballot_is_none(batch->born)) /* it may be committed, and must not change */
         s->step = STEP_PLAN;
     else
-        s->step = c->opts.seals != NULL ? STEP_VACATE : STEP_REBASE;
+        s->step = c->opts.seals != NULL ? STEP_VACATE : STEP_PLAN;
     return &s->job.op;
 }

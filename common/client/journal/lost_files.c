@@ -8,6 +8,8 @@
 #include "common/base/minmax.h"
 #include "common/client/blocks/blocks.h"
 #include "common/client/journal/steps.h"
+#include "common/proto/attrs/marker.h"
+#include "common/proto/rename_note.h"
 
 struct loss_search {
     struct job job;
@@ -17,11 +19,39 @@ struct loss_search {
     bool has_found;
 };
 
+static bool is_file(struct span key, const struct record *rec)
+{
+    return record_is_live(rec) && !key_is_marker(key) && !record_is_alias(rec);
+}
+
+/* Indexes the mutations by the files that they store. 0 or -ENOMEM. */
+static int index_files(const struct journal_batch *batch, struct id_map *out)
+{
+    for (size_t i = 0; i < batch->n; i++) {
+        const struct mutation *m = &batch->mutations[i];
+
+        if (is_file(m->key, m->after) && id_map_set(out, record_file_id(m->after), i + 1) < 0)
+            return -ENOMEM;
+    }
+    return 0;
+}
+
+/* Returns the mutation that gives a new key to the file that `source` had, or NULL. */
+static const struct mutation *arrival_of(const struct journal_batch *b, const struct id_map *files,
+                                         const struct mutation *source)
+{
+    uint64_t place = is_file(source->key, source->before)
+                         ? id_map_get(files, record_file_id(source->before))
+                         : 0;
+
+    return place != 0 && &b->mutations[place - 1] != source ? &b->mutations[place - 1] : NULL;
+}
+
 /* `gzip f` deletes f because it has written f.gz. Only a rename's deletion is known to be safe. */
 static bool may_rely_on_loss(const struct journal_batch *b, const struct id_map *files,
                              const struct mutation *m)
 {
-    const struct mutation *arrival = journal_arrival(b, files, m);
+    const struct mutation *arrival = arrival_of(b, files, m);
 
     if (record_is_alias(m->after)) {
         uint64_t home = id_map_get(files, m->after->rdev);
@@ -42,7 +72,7 @@ int journal_withdraw(struct journal_batch *batch)
         has_loss |= batch->mutations[i].outcome == MUTATION_LOST;
     if (!has_loss)
         return 0;
-    err = journal_index_files(batch, &files);
+    err = index_files(batch, &files);
     for (struct mutation *m = batch->mutations; err == 0 && m < batch->mutations + batch->n; m++)
         if (m->outcome == MUTATION_PENDING && may_rely_on_loss(batch, &files, m))
             m->outcome = MUTATION_WITHDRAWN;

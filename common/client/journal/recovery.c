@@ -1,5 +1,5 @@
 /*
- * recovery.c - empties the journals of a tree's earlier writers, for good.
+ * recovery.c - empties the journals of earlier writers.
  *
  * A dead writer's commit may be on a minority of the replicas, or on its way. So a journal is
  * *settled* only by a write that finds it empty and stores that under a higher ballot.
@@ -46,64 +46,70 @@ static void settling_step(struct job *job)
     job_await(job, write_begin(job->op.c, &args, on_written, job));
 }
 
-struct op *journal_settle(struct client *c, struct span tree, op_done_fn *done, void *arg)
+struct op *journal_settle(struct client *c, struct span key, op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct job), OP_OF_NODE, settling_step, NULL};
-    struct buf key = {0};
-    struct job *job;
+    struct job *job = job_new_untimed(&type, c, key, done, arg);
 
-    key_of_journal(&key, tree);
-    job = key.err == 0 ? job_new_untimed(&type, c, buf_span(&key), done, arg) : NULL;
-    buf_fini(&key);
     return job != NULL ? &job->op : NULL;
 }
 
 /* --- all that overlap a tree --- */
 
+/* Their mounts may be alive, so these journals are only replayed. */
 struct recovery {
-    struct job job;   /* its key is the prefix of the journals in the tree */
-    struct buf trees; /* whose journals are to be settled, each as by buf_bytes16() */
-    size_t done_len;  /* of them */
-    bool listed;
-    struct buf after;
+    struct job job;    /* its key is the tree */
+    struct span level; /* the tree, or one above, whose journals are being listed */
+    bool is_listed;    /* the last level is */
+    struct buf prefix, after;
+    struct buf page;    /* of entries ... */
+    struct cursor left; /* ... and what has yet to be replayed of it */
 };
 
 static void on_listed(void *arg, struct list_result *res)
 {
     struct recovery *r = arg;
-    struct entry e;
-    int err = res->err < 0 ? res->err : buf_set(&r->after, buf_span(&res->next));
+    int err = buf_set(&r->after, res->more ? buf_span(&res->next) : (struct span){0});
 
-    for (struct cursor c = cursor_of(buf_span(&res->entries)); entry_next(&c, &e) == 1;)
-        buf_bytes16(&r->trees, key_tree(e.key));
-    r->listed = !res->more;
-    job_resume(r, err, &res->why);
+    buf_fini(&r->page);
+    r->page = res->entries;
+    res->entries = (struct buf){0};
+    r->left = cursor_of(buf_span(&r->page));
+    if (!res->more) {
+        r->is_listed = r->level.len == 0;
+        r->level = key_parent(r->level);
+    }
+    job_resume(r, res->err < 0 && res->err != -EACCES ? res->err : err, &res->why);
 }
 
-static void on_settled(void *job, int err, const struct err *why)
+static void on_recovered(void *job, int err, const struct err *why)
 {
-    job_resume(job, err == -EACCES ? 0 : err, why);
+    job_resume(job, err == -EACCES || err == -EILSEQ ? 0 : err, why);
+}
+
+static struct op *list_level(struct recovery *r)
+{
+    struct list_args args = {.start_after = buf_span(&r->after), .limit = LIST_LIMIT_DEFAULT};
+
+    buf_clear(&r->prefix);
+    key_of_journal(&r->prefix, r->level, 0); /* those of all its mounts begin so */
+    args.prefix = buf_span(&r->prefix);
+    if (r->level.len == r->job.op.key.len)
+        args.prefix.len = key_rules(KEY_JOURNAL)->prefix.len + r->level.len;
+    return r->prefix.err == 0 ? client_list(r->job.op.c, &args, on_listed, r) : NULL;
 }
 
 static void recovery_step(struct job *job)
 {
     struct recovery *r = (struct recovery *)job;
-    struct list_args list = {.prefix = buf_span(&job->op.key),
-                             .start_after = buf_span(&r->after),
-                             .limit = LIST_LIMIT_DEFAULT};
-    struct cursor left = cursor_of(buf_span(&r->trees));
+    struct entry e;
 
-    (void)cursor_bytes(&left, r->done_len);
-    if (r->trees.err == 0 && cursor_left(&left) > 0) {
-        struct span tree = cursor_bytes16(&left);
-
-        r->done_len = r->trees.len - cursor_left(&left);
-        job_await(job, journal_settle(job->op.c, tree, on_settled, r));
-    } else if (r->trees.err == 0 && !r->listed) {
-        job_await(job, client_list(job->op.c, &list, on_listed, r));
-    } else {
-        job_finish(job, r->trees.err);
-    }
+    if (entry_next(&r->left, &e) == 1)
+        job_await(job, journal_replay(job->op.c, e.key, on_recovered, r));
+    else if (!r->is_listed)
+        job_await(job, list_level(r));
+    else
+        job_finish(job, 0);
 }
 
 static void recovery_finish(struct job *job, int err)
@@ -111,24 +117,19 @@ static void recovery_finish(struct job *job, int err)
     struct recovery *r = (struct recovery *)job;
 
     (void)err;
-    buf_fini(&r->trees);
+    buf_fini(&r->prefix);
     buf_fini(&r->after);
+    buf_fini(&r->page);
 }
 
 struct op *journal_recover(struct client *c, struct span tree, op_done_fn *done, void *arg)
 {
     static const struct job_type type = {sizeof(struct recovery), OP_OF_NODE, recovery_step,
                                          recovery_finish};
-    struct buf prefix = {0};
-    struct recovery *r;
+    struct recovery *r = job_new_untimed(&type, c, tree, done, arg);
 
-    buf_add_span(&prefix, key_rules(KEY_JOURNAL)->prefix);
-    buf_add_span(&prefix, tree);
-    r = prefix.err == 0 ? job_new_untimed(&type, c, buf_span(&prefix), done, arg) : NULL;
-    buf_fini(&prefix);
-    for (bool more = r != NULL; more; tree = key_parent(tree)) {
-        more = tree.len > 0;
-        buf_bytes16(&r->trees, tree);
-    }
-    return r != NULL ? &r->job.op : NULL;
+    if (r == NULL)
+        return NULL;
+    r->level = buf_span(&r->job.op.key);
+    return &r->job.op;
 }

@@ -221,7 +221,8 @@ bool redo_is_touch(const struct redo *rd)
            state_of(rd->key, &rd->after) == rd->base.state;
 }
 
-bool redo_would_show(const struct redo *rd, const struct record *cur)
+/* True if the history of cur is certain to list the change, had that been applied. */
+static bool redo_would_show(const struct redo *rd, const struct record *cur)
 {
     return roots_reach(&(struct roots){.ids = {rd->base.last_write}, .n = 1}, cur);
 }

@@ -57,8 +57,6 @@ uint64_t redo_id(const struct redo_set *set, const struct redo *rd);
 uint64_t marker_identity(uint32_t mode, uint32_t uid, uint32_t gid, uint64_t rdev);
 /* True if only the times of a marker change. */
 bool redo_is_touch(const struct redo *rd);
-/* True if the history of cur is certain to list the change, had that been applied. */
-bool redo_would_show(const struct redo *rd, const struct record *cur);
 
 /* What an applier knows of the others. */
 enum appliers {

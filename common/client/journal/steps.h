@@ -26,18 +26,6 @@ static inline bool is_journaled(enum commitment how)
     return how >= JUST_COMMITTED;
 }
 
-struct rebased {
-    struct record_copy before, after;
-    struct extent value; /* references its source */
-};
-
-/* Makes a copy of the record the mutation's `before`. 0 or -ENOMEM. */
-int mutation_set_base(struct mutation *m, const struct record *base);
-/* Indexes the mutations by the files that they store, for journal_arrival(). 0 or -ENOMEM. */
-int journal_index_files(const struct journal_batch *batch, struct id_map *out);
-/* Returns the mutation that gives a new key to the file that `source` had, or NULL. */
-struct mutation *journal_arrival(const struct journal_batch *batch, const struct id_map *files,
-                                 const struct mutation *source);
 /* Withdraws the pending mutations that may rely on lost data. 0 or -ENOMEM. */
 int journal_withdraw(struct journal_batch *batch);
 
@@ -45,8 +33,6 @@ int journal_withdraw(struct journal_batch *batch);
 
 /* Seals the names that an uncommitted batch creates, and renames whatever occupies them. */
 struct op *journal_vacate(struct job *parent, struct journal_batch *batch);
-/* Updates the renames of an uncommitted batch to what their old keys have now. */
-struct op *journal_rebase(struct job *parent, struct journal_batch *batch);
 /* Marks the pending mutations whose data is gone as MUTATION_LOST. -EIO: there are none. */
 struct op *journal_find_lost(struct job *parent, struct journal_batch *batch);
 /*

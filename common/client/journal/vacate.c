@@ -148,6 +148,15 @@ static bool is_expected(const struct journal_batch *b, struct span key)
     return false;
 }
 
+static int set_base(struct mutation *m, const struct record *base)
+{
+    int err = record_replace(&m->base, base);
+
+    if (err == 0)
+        m->before = &m->base.rec;
+    return err;
+}
+
 static void on_sealed(void *arg, struct read_result *res)
 {
     struct window_slot *slot = arg;
@@ -164,7 +173,7 @@ static void on_sealed(void *arg, struct read_result *res)
     if (may_go_on && is_directory && is_unwritten)
         await_in_slot(slot, search_below(v, key, slot));
     else if (may_go_on && is_directory && is_occupied)
-        end_check(slot, mutation_set_base(c->mutation, found), &res->why);
+        end_check(slot, set_base(c->mutation, found), &res->why);
     else if (may_go_on && is_occupied)
         await_in_slot(slot, displace(v, c, slot));
     else

@@ -67,6 +67,8 @@ struct feed_opts {
      */
     void (*missed)(void *arg);
     void (*linked)(void *arg, uint64_t group, struct ballot version);
+    /* A node recalls a delegation from the mount with this feed_holder_tag(). Likewise. */
+    void (*recalled)(void *arg, uint64_t tag, struct span prefix);
     void *arg;
     bool is_of_mount; /* a node that has no stream left ends a watcher's to make room */
     bool only_writes; /* do not report what repair, migration or settling stores again */
@@ -75,6 +77,12 @@ struct feed_opts {
 };
 
 #define FEED_QUERY_LEN_MAX 1024
+
+/* All watchers see a recall, so it has only a part of the holder's id. */
+static inline uint64_t feed_holder_tag(uint64_t holder)
+{
+    return (uint32_t)holder;
+}
 
 /*
  * A node sends something at least every 250 ms; one that is silent for this long counts as lost. So

@@ -20,6 +20,7 @@ struct list_args {
     const struct scope *scope; /* as in read_args; such an alias is listed without attributes */
     bool as_keys;              /* as in read_args */
     bool at_rest;              /* for cluster.h without a cache: use client_list_at_rest() */
+    bool is_passive;           /* as in read_args */
     /* Asks only whether the prefix is a directory, even while its last file is being removed. */
     bool probes;
     bool identifies_values; /* keys get entry_identify_value() */

@@ -137,8 +137,8 @@ static bool group_is_one_tombstone(const struct list_op *l, struct span name)
 static enum item_state judge_prefix(const struct list_op *l, struct span name,
                                     const struct entry **out)
 {
+    bool is_thorough = round_is_thorough(l->op.round), confirmed = false;
     const struct entry *first = NULL;
-    bool confirmed = false;
 
     for (unsigned i = 0; i < l->n_sources; i++) {
         const struct source *s = &l->sources[i];
@@ -148,7 +148,7 @@ static enum item_state judge_prefix(const struct list_op *l, struct span name,
             s->entry.flags & (RECORD_TOMBSTONE | ENTRY_DAMAGED))
             continue;
         /* If each node holds all keys, a majority that agrees overrules a stale node. */
-        if (placement_is_full(l->op.layout) && !is_confirmed(l, &s->entry))
+        if (!is_thorough && placement_is_full(l->op.layout) && !is_confirmed(l, &s->entry))
             continue;
         cmp = first == NULL ? -1 : span_cmp(s->entry.key, first->key);
         if (cmp > 0 || (cmp == 0 && confirmed))
@@ -162,6 +162,8 @@ static enum item_state judge_prefix(const struct list_op *l, struct span name,
                    ? ITEM_DOUBTFUL
                    : ITEM_SHOW;
     }
+    if (is_thorough && first != NULL)
+        return ITEM_DOUBTFUL;
     return group_is_dead(l, name) || group_is_one_tombstone(l, name) ? ITEM_GONE : ITEM_DOUBTFUL;
 }
 

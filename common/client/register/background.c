@@ -190,6 +190,7 @@ void background_check(struct client *c, struct span key, struct ballot version, 
         free(k);
         return;
     }
+    extension_set(&m.ext, EXT_PASSIVE, 0);
     k->version = version;
     k->size = size;
     k->op.on_end = check_end;

@@ -62,6 +62,7 @@ struct read_op {
     uint64_t prepared_us; /* 0: the ballot is not for a reservation */
     bool seals;           /* this try does (read_seal.c) */
     bool raw;
+    struct ballot newest;      /* that a thorough read has met */
     struct ballot unreceipted; /* an intent whose target had no receipt before this try */
     uint64_t file;
     unsigned n_hops;

@@ -21,6 +21,7 @@ enum change_cause {
     CAUSE_UNSTAMPED, /* a write with MSG_UNSTAMPED that creates or deletes the key */
     CAUSE_REPAIR,    /* a copy of a version that other replicas had stored before */
     CAUSE_SETTLE,    /* a new version of the state that this replica already had */
+    CAUSE_RECALL,    /* no change: the key is a delegated prefix, and `group` its holder's tag */
 };
 
 struct change {
