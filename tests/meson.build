@@ -2,7 +2,7 @@
 # `meson setup --reconfigure BUILDDIR`.
 
 preloads = []
-lib_sources = {'node': [], 'testbed': []}
+lib_sources = {'node': [], 'testbed': ['lib/unit/warming.c']} # both libraries need it
 testbed_link_args = []
 foreach entry : run_command(discover, 'lib/*/*.c', check: true).stdout().split()
   fields = entry.split(',')

@@ -7,6 +7,8 @@
  *   stability   a key that the successor has listed or stored is changed by nobody else, and no
  *               directory hides such a file
  *   progress    no barrier of the successor fails
+ *
+ * All processes act for one holder. So no delegation stops a late message, as between two of them.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -23,15 +25,16 @@
 #include "common/host/budgets.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
-#include "node/replica/present.h"
 #include "tests/lib/sim/behind.h"
 #include "tests/lib/sim/schedule.h"
 
 #define TREE span_str("t/")
+#define JOURNAL span_of("\0journal/t/batch", 16)
 #define N_KEYS 8U /* a file, and then the directory of the same name */
 #define STATES_MAX 64U
 #define USABLE_US 900000U
 #define TAKEOVER_US 1400000U
+#define HOLD_US 10000000U
 #define QUIET_US 50000U
 #define TIMEOUT_MS 60000U /* so that no deadline stops a late message */
 #define PENDING 1         /* as the result of a call */
@@ -72,21 +75,11 @@ struct run {
     const char *failure;
 };
 
-static struct run *current;
-
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 typeof(client_list) __real_client_list, __wrap_client_list;
-typeof(present_put_end) __real_present_put_end, __wrap_present_put_end;
 typeof(redo_outcome) __real_redo_outcome, __wrap_redo_outcome;
 typeof(seals_found_absent) __real_seals_found_absent, __wrap_seals_found_absent;
 typeof(write_begin) __real_write_begin, __wrap_write_begin;
-
-void __wrap_present_put_end(struct replica *r, const struct present *before,
-                            struct present_put *put)
-{
-    __real_present_put_end(r, before, put);
-    behind_report(&current->new, put->store.key, put->rec->version);
-}
 
 /* Without ids, a replay takes any key that has the expected state to be untouched. */
 enum mutation_outcome __wrap_redo_outcome(const struct redo_set *set, const struct redo *rd,
@@ -229,7 +222,8 @@ static void mount_and_list(struct run *r, struct behind *b, struct sim_client *p
         .tree = tree, .delay_ms = TIMEOUT_MS, .clean_bytes_max = memory_budget(MEMORY_KEY_CACHE)};
     struct list_args args = {.prefix = TREE, .delimiter = true, .limit = LIST_LIMIT_DEFAULT};
 
-    behind_start_in(b, process, opts);
+    behind_start(b, process, opts);
+    assert_true(behind_hold(b, TREE, HOLD_US));
     assert_int_equal(await(r, keycache_list(b->cache, process->client, &args, on_listed, r)), 0);
 }
 
@@ -277,14 +271,8 @@ static enum sim_fate delay_some(struct sim_tap *tap, const struct sim_client *fr
 /* As a node does that finds a batch in the journal. */
 static struct op *start_replay(const struct sim_client *node, int *result)
 {
-    struct buf key = {0};
-    struct op *op;
-
-    key_of_journal(&key, TREE);
     *result = PENDING;
-    op = journal_replay(node->client, buf_span(&key), on_done, result);
-    buf_fini(&key);
-    return op;
+    return journal_replay(node->client, JOURNAL, on_done, result);
 }
 
 static void fail_old_mount(struct run *r)
@@ -313,7 +301,7 @@ static void take_over(struct run *r, struct sim_client *process)
     struct span root = span_str("");
 
     if (removed != SETTLING)
-        assert_int_equal(await(r, journal_settle(c, TREE, on_done, &r->call)), 0);
+        assert_int_equal(await(r, journal_settle(c, JOURNAL, on_done, &r->call)), 0);
     assert_int_equal(await(r, journal_recover(c, root, on_done, &r->call)), 0);
     mount_and_list(r, &r->new, process, root);
     r->first = r->expected = r->found;
@@ -333,6 +321,7 @@ static void deliver_late(struct run *r, unsigned node)
 /* The late messages to these nodes arrive between the changes and their batch. */
 static void store_new_batch(struct run *r, unsigned n_nodes)
 {
+    assert_true(behind_hold(&r->new, TREE, HOLD_US));
     for (unsigned k = 0; k < N_KEYS; k += 2)
         if (draw(r, 4) > 0)
             change(r, &r->new, &r->expected, k + (draw(r, 8) == 0));
@@ -408,6 +397,7 @@ static const char *run_schedule(uint64_t seed)
                             .n_nodes = seed % 3 == 0 ? 5 : 3,
                             .replication_factor = 3,
                             .net.delay_us = 500,
+                            .has_feeds = true,
                             .clients_probe_all = true};
     struct run r = {.tap.route = delay_some, .n_states = 1, .n_confirmed = 1};
     struct client_fence *fence = client_fence_new();
@@ -415,15 +405,16 @@ static const char *run_schedule(uint64_t seed)
                  *seals = seals_new(SEALS_BYTES_DEFAULT);
     struct sim_client *old, *new;
 
-    current = &r;
     assert_int_equal(sim_new(&opts, &r.sim), 0);
-    old = sim_client_start_exclusive(r.sim, TIMEOUT_MS, removed == FENCE ? NULL : fence, old_seals);
+    old = sim_client_start_exclusive(r.sim, TIMEOUT_MS, fence, old_seals);
     new = sim_client_start_exclusive(r.sim, TIMEOUT_MS, NULL, removed == SEALS ? NULL : seals);
     r.replayer = sim_client_start(r.sim, TIMEOUT_MS);
     r.other = sim_client_start(r.sim, TIMEOUT_MS);
+    client_act_for(r.replayer->client, BEHIND_HOLDER);
+    client_act_for(r.other->client, BEHIND_HOLDER);
     sim_run(r.sim, 2 * (uint64_t)HEALTH_PROBE_US); /* they learn the cluster's id and the clocks */
     client_fence_begin_renewal(fence, transport_now_us(&old->transport));
-    client_fence_renewed(fence, USABLE_US);
+    client_fence_renewed(fence, removed == FENCE ? 1000 * USABLE_US : USABLE_US);
     mount_and_list(&r, &r.old, old, TREE);
     play(&r, new);
 
@@ -433,7 +424,6 @@ static const char *run_schedule(uint64_t seed)
     behind_kill(&r.old);
     behind_kill(&r.new);
     sim_free(r.sim);
-    current = NULL;
     seals_free(old_seals);
     seals_free(seals);
     client_fence_free(fence);

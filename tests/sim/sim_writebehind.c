@@ -4,7 +4,8 @@
  *
  * Alone, it must see what the model has, and meet no conflict. Each cut, and what is left in the
  * end, must be a state of the model that is no older than the last barrier. With a rival, no
- * version may vanish unless a call has replaced it; its mtime names a version.
+ * version may vanish unless a call has replaced it; its mtime names a version. The rival passes the
+ * delegation, as it would once that has expired.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -25,7 +26,7 @@
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
 #include "common/proto/roots.h"
-#include "node/replica/present.h"
+#include "node/replica/tables/grants.h"
 #include "node/replica/tables/quotas.h"
 #include "tests/lib/sim/admin.h"
 #include "tests/lib/sim/behind.h"
@@ -39,7 +40,8 @@
 #define PATIENT_MS 20000U
 #define TREE span_str(MODEL_TREE)
 #define FOREIGN_KEY span_str(MODEL_TREE "foreign") /* not in the model; the mount only reads it */
-#define JOURNAL span_of("\0journal/" MODEL_TREE "batch", 16)
+#define JOURNAL span_of("\0journal/" MODEL_TREE "batch000000000000004d", 32) /* BEHIND_HOLDER's */
+#define HOLD_US 1500000U
 
 enum trouble { NO_TROUBLE, FAULTS, FAULTS_AND_CHANGES, FULL_QUOTA, FULL_DISKS };
 
@@ -52,13 +54,14 @@ struct plan {
 };
 
 /* A process that repeats an operation at random times. */
-struct actor {
+struct agent {
     struct run *run;
     struct client *client;
-    struct op *(*start)(struct actor *a);
+    struct op *(*start)(struct agent *a);
     uint64_t gap_us;
     struct timer timer;
     struct op *op;
+    struct sim_node *node; /* the expirer's */
     /* The rival's: */
     int64_t version;
     /* The photographer's, who waits until its cut was read: */
@@ -66,7 +69,7 @@ struct actor {
     unsigned oldest, newest; /* of the states that it may show */
 };
 
-enum { REPLAYER, SECOND_REPLAYER, PHOTOGRAPHER, RIVAL, N_ACTORS };
+enum { REPLAYER, SECOND_REPLAYER, PHOTOGRAPHER, RIVAL, EXPIRER, N_ACTORS };
 enum presence { ABSENT, PRESENT, UNKNOWN };
 
 struct run {
@@ -75,7 +78,7 @@ struct run {
     struct sim *sim;
     struct behind mount;
     struct client *observer;
-    struct actor actors[N_ACTORS];
+    struct agent actors[N_ACTORS];
     bool is_ending, blocks_clears;
     unsigned n_messages;
     unsigned fills_after; /* so many of those, the quota or the disks are full */
@@ -99,12 +102,10 @@ struct run {
     struct err violation;
 };
 
-static struct run *current;
-
 #define VIOLATE(run, ...)                                                                          \
     ((run)->violation.msg[0] == '\0' ? err_set(&(run)->violation, 0, __VA_ARGS__) : 0)
 
-/* --- planted faults, and the feed ------------------------------------------------------------- */
+/* --- planted faults --------------------------------------------------------------------------- */
 
 static enum { HONEST, NO_JOURNAL, NO_CONDITIONS, EARLY_BARRIER, STAYS_COMPLETE } planted;
 
@@ -112,7 +113,6 @@ static enum { HONEST, NO_JOURNAL, NO_CONDITIONS, EARLY_BARRIER, STAYS_COMPLETE }
 typeof(journal_decode) __real_journal_decode, __wrap_journal_decode;
 typeof(redo_outcome) __real_redo_outcome, __wrap_redo_outcome;
 typeof(keycache_try_barrier) __real_keycache_try_barrier, __wrap_keycache_try_barrier;
-typeof(present_put_end) __real_present_put_end, __wrap_present_put_end;
 
 int __wrap_journal_decode(struct span table, struct pinned *stored, struct redo_set *set)
 {
@@ -130,13 +130,6 @@ enum mutation_outcome __wrap_redo_outcome(const struct redo_set *set, const stru
 bool __wrap_keycache_try_barrier(struct keycache *kc)
 {
     return planted == EARLY_BARRIER || __real_keycache_try_barrier(kc);
-}
-
-void __wrap_present_put_end(struct replica *r, const struct present *before,
-                            struct present_put *put)
-{
-    __real_present_put_end(r, before, put);
-    behind_report(&current->mount, put->store.key, put->rec->version);
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
@@ -419,7 +412,7 @@ static int edit_foreign(void *ctx, const struct record *cur, struct value cur_va
     return 0;
 }
 
-/* Another client's key must show once the feed has reported it. */
+/* Another client's key must show under the next delegation. */
 static void check_foreign_key(struct run *run)
 {
     struct write_args args = {.key = FOREIGN_KEY, .edit = edit_foreign, .ctx = &run->foreign};
@@ -429,8 +422,7 @@ static void check_foreign_key(struct run *run)
     run->foreign = run->foreign == ABSENT ? PRESENT : ABSENT;
     if (await(run, client_write(run->observer, &args, note_written, &run->last)) < 0)
         run->foreign = UNKNOWN;
-    while (!list_empty(&run->mount.reports))
-        sim_step(run->sim);
+    (void)behind_hold(&run->mount, TREE, HOLD_US);
     check_listing(run, 0);
     if (read_locally(run, FOREIGN_KEY) && run->foreign != UNKNOWN &&
         record_is_live(&run->last.read.rec.rec) != (run->foreign == PRESENT))
@@ -479,7 +471,7 @@ static void check_image(struct run *run, const struct tree_image *image, unsigne
         (void)VIOLATE(run, "%s is state %u, but %u was stored", what, nearest, oldest);
 }
 
-static void check_cut(struct run *run, struct actor *a)
+static void check_cut(struct run *run, struct agent *a)
 {
     struct cut_range range = {.prefix = TREE};
     struct tree_image image = {{0}};
@@ -512,7 +504,9 @@ static void check_remains(struct run *run)
     struct entry e;
 
     run->observer = sim_client_start(run->sim, PATIENT_MS)->client; /* it knows the last ring */
-    assert_int_equal(await(run, journal_recover(run->observer, TREE, note_done, &run->last)), 0);
+    client_act_for(run->observer, BEHIND_HOLDER);
+    assert_int_equal(await(run, journal_settle(run->observer, JOURNAL, note_done, &run->last)), 0);
+    client_act_for(run->observer, 0);
     run->tap.serve = NULL; /* only the journal must get by without room */
     for (unsigned i = 1; i < MODEL_DIRS; i++) {
         struct await_args move = {.key = model_key(i)};
@@ -536,18 +530,18 @@ static void check_remains(struct run *run)
 
 /* --- the other processes ---------------------------------------------------------------------- */
 
-static void actor_rest(struct actor *a)
+static void actor_rest(struct agent *a)
 {
     struct sim *s = a->run->sim;
 
     a->op = NULL;
-    if (!a->run->is_ending)
+    if (!a->run->is_ending || a == &a->run->actors[EXPIRER])
         sim_timer_set(s, &a->timer, s->now_us + draw(a->run, 1, a->gap_us), NULL);
 }
 
 static void on_actor_timer(struct timer *t)
 {
-    struct actor *a = container_of(t, struct actor, timer);
+    struct agent *a = container_of(t, struct agent, timer);
 
     a->op = a->start(a);
     if (a->op == NULL)
@@ -556,7 +550,7 @@ static void on_actor_timer(struct timer *t)
 
 static void on_replayed(void *arg, int err, const struct err *why)
 {
-    struct actor *a = arg;
+    struct agent *a = arg;
 
     if (err == -EILSEQ)
         (void)VIOLATE(a->run, "%s", why->msg);
@@ -564,14 +558,39 @@ static void on_replayed(void *arg, int err, const struct err *why)
 }
 
 /* Unlike a node, it does not wait until the batch is abandoned. */
-static struct op *start_replay(struct actor *a)
+static struct op *start_replay(struct agent *a)
 {
     return journal_replay(a->client, JOURNAL, on_replayed, a);
 }
 
+static void on_settled(void *arg, int err, const struct err *why)
+{
+    struct agent *a = arg;
+
+    if (a->node->replica != NULL)
+        grants_drop_expired(replica_grants(a->node->replica), BEHIND_HOLDER, JOURNAL);
+    on_replayed(a, err, why);
+}
+
+/* Does for each node what its upkeep would. */
+static struct op *start_expiry(struct agent *a)
+{
+    struct sim *s = a->run->sim;
+    struct buf journal = {0};
+    uint64_t holder = 0;
+
+    for (unsigned i = 0; holder == 0 && i < s->opts.n_nodes; i++) {
+        a->node = &s->nodes[i];
+        if (a->node->replica != NULL)
+            holder = grants_expire(replica_grants(a->node->replica), 0, &journal, &(uint64_t){0});
+    }
+    buf_fini(&journal);
+    return holder != 0 ? journal_settle(a->client, JOURNAL, on_settled, a) : NULL;
+}
+
 static void on_cut(void *arg, int err, const struct err *why)
 {
-    struct actor *a = arg;
+    struct agent *a = arg;
 
     (void)why;
     a->newest = a->run->latest;
@@ -579,7 +598,7 @@ static void on_cut(void *arg, int err, const struct err *why)
     actor_rest(a);
 }
 
-static struct op *start_cut(struct actor *a)
+static struct op *start_cut(struct agent *a)
 {
     if (a->cut != NULL)
         return NULL;
@@ -590,7 +609,7 @@ static struct op *start_cut(struct actor *a)
 static int edit_rival(void *ctx, const struct record *cur, struct value cur_value,
                       struct draft *next)
 {
-    struct actor *a = ctx;
+    struct agent *a = ctx;
 
     (void)cur_value;
     note_replaced(a->run, cur);
@@ -602,7 +621,7 @@ static int edit_rival(void *ctx, const struct record *cur, struct value cur_valu
 
 static void on_rival_wrote(void *arg, struct write_result *res)
 {
-    struct actor *a = arg;
+    struct agent *a = arg;
 
     if (res->err == 0 && a->version % 4 != 0 && a->run->versions[a->version] == UNWRITTEN)
         a->run->versions[a->version] = SAFE;
@@ -610,7 +629,7 @@ static void on_rival_wrote(void *arg, struct write_result *res)
 }
 
 /* Half of its writes hit the key that the mount has just changed. */
-static struct op *start_rival(struct actor *a)
+static struct op *start_rival(struct agent *a)
 {
     struct run *run = a->run;
     struct write_args args = {.edit = edit_rival, .ctx = a};
@@ -622,23 +641,25 @@ static struct op *start_rival(struct actor *a)
     return a->version < VERSIONS_MAX ? client_write(a->client, &args, on_rival_wrote, a) : NULL;
 }
 
-static void actor_start(struct run *run, unsigned i, struct op *(*start)(struct actor *),
+static void actor_start(struct run *run, unsigned i, struct op *(*start)(struct agent *),
                         uint64_t gap_us)
 {
     struct client *client =
         sim_client_start(run->sim, i == PHOTOGRAPHER ? 4000 : TIMEOUT_MS)->client;
 
-    run->actors[i] = (struct actor){run, client, start, gap_us, .timer.fire = on_actor_timer};
+    if (i != PHOTOGRAPHER)
+        client_act_for(client, BEHIND_HOLDER);
+    run->actors[i] = (struct agent){run, client, start, gap_us, .timer.fire = on_actor_timer};
     actor_rest(&run->actors[i]);
 }
 
 static void actors_end(struct run *run)
 {
     run->is_ending = true;
-    for (struct actor *a = run->actors; a < run->actors + N_ACTORS; a++)
+    for (struct agent *a = run->actors; a < run->actors + EXPIRER; a++)
         sim_timer_clear(run->sim, &a->timer);
     op_cancel(run->actors[PHOTOGRAPHER].op);
-    for (struct actor *a = run->actors; a < run->actors + N_ACTORS; a++) {
+    for (struct agent *a = run->actors; a < run->actors + EXPIRER; a++) {
         while (a->op != NULL)
             sim_step(run->sim);
         if (a->cut != NULL)
@@ -658,20 +679,23 @@ static struct run *run_new(struct plan plan)
                             .net = {.delay_us = 1000},
                             .clocks_apart_us = 1000000,
                             .repair = plan.trouble != NO_TROUBLE,
+                            .has_feeds = true,
                             .may_batch = plan.trouble < FULL_QUOTA,
                             .scrub_us = 2000000,
                             .repair_timeout_ms = 1000};
     struct keycache_opts cache = {.tree = TREE, .delay_ms = delays_ms[plan.seed / 2 % 3]};
-    struct run *run = current = sim_alloc(sizeof(*run));
+    struct run *run = sim_alloc(sizeof(*run));
 
     run->plan = plan;
     run->tap.route = route;
     assert_int_equal(sim_new(&opts, &run->sim), 0);
     run->sim->tap = &run->tap;
     cache.clean_bytes_max = plan.seed % 5 == 0 ? 6000 : memory_budget(MEMORY_KEY_CACHE);
-    behind_start(&run->mount, run->sim, cache, TIMEOUT_MS);
+    behind_start(&run->mount, sim_client_start(run->sim, TIMEOUT_MS), cache);
     run->mount.ignores_new_names = planted == STAYS_COMPLETE;
     run->observer = sim_client_start(run->sim, PATIENT_MS)->client;
+    actor_start(run, EXPIRER, start_expiry, 100000);
+    assert_true(behind_hold(&run->mount, TREE, HOLD_US) || run->mount.process->killed);
     return run;
 }
 
@@ -690,6 +714,9 @@ static void run_free(struct run *run)
 {
     outcome_fini(&run->last);
     sim_run(run->sim, 3000000); /* for the clearing of renames */
+    while (run->actors[EXPIRER].op != NULL)
+        sim_step(run->sim);
+    sim_timer_clear(run->sim, &run->actors[EXPIRER].timer);
     sim_free(run->sim);
     model_fini(&run->model);
     free(run);
@@ -699,7 +726,8 @@ static bool take_step(struct run *run)
 {
     uint64_t choice = draw(run, 0, 99);
 
-    behind_follow(&run->mount);
+    if (draw(run, 0, 3) == 0)
+        (void)behind_hold(&run->mount, TREE, HOLD_US);
     if (run->actors[PHOTOGRAPHER].cut != NULL && run->actors[PHOTOGRAPHER].op == NULL)
         check_cut(run, &run->actors[PHOTOGRAPHER]);
     else if (choice < 55)
@@ -735,7 +763,7 @@ static struct run *run_random(struct plan plan)
     if (plan.has_rival)
         actor_start(run, RIVAL, start_rival, 40000);
     else
-        actor_start(run, PHOTOGRAPHER, start_cut, 400000);
+        actor_start(run, PHOTOGRAPHER, start_cut, 3000000);
     admin_start(&admin);
     if (plan.trouble >= FULL_QUOTA) {
         run->fills_after = (unsigned)draw(run, 1, 600);

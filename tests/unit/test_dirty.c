@@ -723,9 +723,9 @@ static void a_fallocate_that_keeps_the_size_outdates_earlier_attributes(void **s
     struct handle *writer = append_under_kernel(w, 2);
     unsigned n_drops = kernel.n_drops;
 
-    w->a.fs->policy.is_sole_writer = true;
+    w->a.fs->policy.defers_changes = true;
     assert_int_equal(fs_fallocate(w->a.fs, &w->a.root, writer, FALLOC_FL_KEEP_SIZE, 5, 5), 0);
-    w->a.fs->policy.is_sole_writer = false;
+    w->a.fs->policy.defers_changes = false;
     assert_int_equal(kernel.n_drops, n_drops + 1);
     assert_true(kernel.dropped_from == PAGES_NONE);
     mounted_close(&w->a, writer);

@@ -20,18 +20,25 @@ static int barrier(struct world *w)
     return fs_barrier(w->a.fs, &w->a.root, BARRIER_REPORTS);
 }
 
-static bool holds(struct world *w, const char *key, const char *want)
+static bool holds(struct world *w, const char *path, const char *want)
 {
+    char key[KEY_LEN_MAX + 1];
     struct span value;
 
+    snprintf(key, sizeof(key), MOUNTS_DELEGATED "%s", path);
     return testbed_get(w->bed, key, &value) && span_eq(value, span_str(want));
+}
+
+static unsigned n_stored(struct world *w)
+{
+    return testbed_n_live(w->bed) - 1; /* without the root's marker */
 }
 
 static void put_two(struct world *w)
 {
     mounted_put(&w->a, "f", "1");
     mounted_put(&w->a, "g", "2");
-    assert_int_equal(testbed_n_live(w->bed), 0);
+    assert_int_equal(n_stored(w), 0);
 }
 
 static void assert_both_get_stored(struct world *w)
@@ -39,7 +46,7 @@ static void assert_both_get_stored(struct world *w)
     testbed_pass_time(w->bed, RETRY_US);
     assert_int_equal(barrier(w), 0);
     assert_true(holds(w, "f", "1") && holds(w, "g", "2"));
-    assert_int_equal(testbed_n_live(w->bed), 2);
+    assert_int_equal(n_stored(w), 2);
 }
 
 static void a_barrier_stores_closed_and_open_files(void **state)
@@ -66,7 +73,7 @@ static void a_barrier_reports_what_keeps_the_changes_back_and_loses_none(void **
         testbed_fail(w->bed, (struct fault){.err = errors[i]});
         assert_int_equal(barrier(w), errors[i]);
         assert_int_equal(fs_sync(w->a.fs, &w->a.root), errors[i]);
-        assert_int_equal(testbed_n_live(w->bed), 0);
+        assert_int_equal(n_stored(w), 0);
         assert_true(testbed_heal(w->bed));
         assert_both_get_stored(w);
         assert_int_equal(mounts_teardown(state), 0);
@@ -140,14 +147,30 @@ static void a_conflict_fails_one_barrier_and_one_sync(void **state)
     struct world *w = *state;
 
     mounted_put(&w->a, "f", "mine");
-    mounted_put(&w->b, "f", "theirs");
+    testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
+    testbed_pass_time(w->bed, UINT64_C(2) * DELEGATION_EXPIRY_US);
+    testbed_expire_delegations(w->bed);
+    testbed_put(w->bed, MOUNTS_DELEGATED "f", "theirs");
+    assert_true(testbed_heal(w->bed));
+    testbed_pass_time(w->bed, RETRY_US);
     assert_int_equal(fs_barrier(w->a.fs, &w->a.root, BARRIER_DRAINS), 0);
     assert_int_equal(barrier(w), -ESTALE);
     assert_int_equal(barrier(w), 0);
     assert_int_equal(fs_sync(w->a.fs, &w->a.root), -ESTALE);
     assert_int_equal(fs_sync(w->a.fs, &w->a.root), 0);
     assert_true(holds(w, "f", "theirs"));
-    assert_int_equal(testbed_n_live(w->bed), 2); /* with the conflict copy */
+    assert_int_equal(n_stored(w), 2); /* with the conflict copy */
+}
+
+static void another_mount_recalls_closed_files(void **state)
+{
+    struct world *w = *state;
+
+    put_two(w);
+    (void)mounted_id(&w->b, 1, "g");
+    assert_true(holds(w, "f", "1") && holds(w, "g", "2"));
+    mounted_put(&w->a, "h", "3");
+    assert_true(holds(w, "h", "3"));
 }
 
 static void a_stopped_caller_leaves_the_changes_to_the_next_barrier(void **state)
@@ -160,7 +183,7 @@ static void a_stopped_caller_leaves_the_changes_to_the_next_barrier(void **state
     assert_both_get_stored(w);
 }
 
-/* As when an exclusive mount has lost the lock of its tree. */
+/* As when an exclusive mount has lost its tree. */
 static void an_overwrite_that_the_cache_refuses_is_queued_and_shows_on_its_mount(void **state)
 {
     struct world *w = *state;
@@ -168,6 +191,7 @@ static void an_overwrite_that_the_cache_refuses_is_queued_and_shows_on_its_mount
     struct handle *h;
 
     mounted_put(&w->b, "f", "the old");
+    testbed_delegate(w->bed, w->a.cluster, MOUNTS_DELEGATED);
     h = mounted_overwrite(&w->a, "f");
     mounted_write(&w->a, h, 0, "new");
     keycache_refuse_changes(cluster_keycache(w->a.cluster), -EROFS, "lost");
@@ -184,7 +208,7 @@ static void an_overwrite_that_the_cache_refuses_is_queued_and_shows_on_its_mount
     assert_true(holds(w, "f", "new"));
 }
 
-/* Makes a file with a key of KEY_LEN_MAX - 1 bytes below d. *rest: its key, without the "d". */
+/* Makes a file with a key of KEY_LEN_MAX - 1 bytes below d. *rest: its path, without the "d". */
 static void make_deep_file(struct mounted *m, struct buf *rest)
 {
     char name[201] = {0};
@@ -193,12 +217,12 @@ static void make_deep_file(struct mounted *m, struct buf *rest)
     memset(name, 'n', sizeof(name) - 1);
     assert_int_equal(fs_mkdir(m->fs, &m->root, 1, "d", 0755, &e), 0);
     buf_u8(rest, '/');
-    while (rest->len + sizeof(name) < KEY_LEN_MAX - 2) {
+    while (rest->len + sizeof(name) < KEY_LEN_MAX - 4) {
         assert_int_equal(fs_mkdir(m->fs, &m->root, e.id, name, 0755, &e), 0);
         buf_add_span(rest, span_str(name));
         buf_u8(rest, '/');
     }
-    name[KEY_LEN_MAX - 2 - rest->len] = '\0';
+    name[KEY_LEN_MAX - 4 - rest->len] = '\0';
     assert_int_equal(fs_symlink(m->fs, &m->root, "deep", e.id, name, &e), 0);
     buf_add_span(rest, span_str(name));
 }
@@ -215,11 +239,11 @@ static void a_directory_rename_is_deferred_only_if_all_keys_below_it_fit(void **
     snprintf(key, sizeof(key), "dd%.*s", (int)rest.len, (const char *)rest.data);
     buf_fini(&rest);
     assert_int_equal(fs_rename(a->fs, &a->root, 1, "d", 1, "dd", 0), 0);
-    assert_false(testbed_get(w->bed, "dd/", NULL));
+    assert_false(testbed_get(w->bed, MOUNTS_DELEGATED "dd/", NULL));
     assert_int_equal(fs_rename(a->fs, &a->root, 1, "dd", 1, "ddd", 0), -ENAMETOOLONG);
     assert_int_equal(barrier(w), 0);
     assert_true(holds(w, key, "deep"));
-    assert_false(testbed_get(w->bed, "ddd/", NULL));
+    assert_false(testbed_get(w->bed, MOUNTS_DELEGATED "ddd/", NULL));
 }
 
 /* The value is large, so that the cluster gives it another id than the cache has. */
@@ -238,7 +262,7 @@ static void a_linked_file_keeps_its_ctime_if_its_flush_waits_for_the_previous_va
     assert_int_equal(fs_getattr(a->fs, &a->root, id, h, &shown), 0);
     mounted_write(a, h, 0, "2");
     assert_int_equal(fs_getattr(a->fs, &a->root, id, h, &shown), 0);
-    assert_int_equal(testbed_n_live(w->bed), 0);
+    assert_int_equal(n_stored(w), 0);
     mounted_close(a, h);
     assert_int_equal(barrier(w), 0);
     assert_int_equal(fs_lookup(w->b.fs, &w->b.root, 1, "f", &stored), 0);
@@ -256,6 +280,7 @@ int main(void)
         TEST(a_write_waits_for_a_stalled_batch_no_longer_than_its_own_timeout),
         TEST(a_barrier_that_fails_anywhere_is_completed_without_a_conflict),
         TEST(a_conflict_fails_one_barrier_and_one_sync),
+        TEST(another_mount_recalls_closed_files),
         TEST(a_stopped_caller_leaves_the_changes_to_the_next_barrier),
         TEST(an_overwrite_that_the_cache_refuses_is_queued_and_shows_on_its_mount),
         TEST(a_directory_rename_is_deferred_only_if_all_keys_below_it_fit),

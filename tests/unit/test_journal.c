@@ -180,6 +180,12 @@ static void recover(struct rig *r, const char *tree)
         await(r, journal_recover(r->other->client, span_str(tree), note_done, &r->last)), 0);
 }
 
+/* As a node does when a delegation expires, and the successor of an exclusive mount. */
+static void settle(struct rig *r)
+{
+    assert_int_equal(await(r, journal_settle(r->other->client, JOURNAL, note_done, &r->last)), 0);
+}
+
 static struct span large(void)
 {
     static uint8_t bytes[LARGE_LEN];
@@ -537,44 +543,6 @@ static void a_replay_that_later_batches_overtake_changes_nothing(void **state)
     buf_fini(&copy);
 }
 
-static int append_edit(void *ctx, const struct record *cur, struct value cur_value,
-                       struct draft *next)
-{
-    (void)cur, (void)cur_value;
-    next->patch = ctx;
-    next->rec.mtime_ns++;
-    return 0;
-}
-
-static void the_writer_merges_an_append_and_a_replay_copies_it(void **state)
-{
-    struct rig *r = *state;
-    struct extent written = {.offset = 1, .length = 1}, theirs;
-    struct delta delta = {DELTA_APPENDS, .written = {.at = &written, .n = 1}};
-    struct patch patch = {1, 2, &theirs, 1};
-    struct write_args append = {.key = span_str("t/log"), .edit = append_edit, .ctx = &patch};
-
-    for (unsigned is_replayed = 0; is_replayed < 2; is_replayed++) {
-        put(r, "t/log", "-");
-        store_and_begin(r);
-        put(r, "t/log", "-A");
-        r->mutations[0].delta = &delta;
-        theirs = write_at(r, "t/other", 1, span_str("B"))->extent;
-        assert_int_equal(await(r, write_begin(r->other->client, &append, note_written, &r->last)),
-                         0);
-        if (is_replayed) {
-            commit_only(r);
-            recover(r, "t/");
-        }
-        assert_int_equal(store(r), 0);
-        assert_int_equal(r->mutations[0].outcome, is_replayed ? MUTATION_COPIED : MUTATION_MERGED);
-        assert_text(r, "t/log", is_replayed ? "-B" : "-BA");
-        if (is_replayed)
-            assert_value(r, buf_span(&r->mutations[0].copy_key), span_str("-A"));
-        begin(r);
-    }
-}
-
 static void a_name_that_is_used_often_is_no_conflict(void **state)
 {
     struct rig *r = *state;
@@ -656,7 +624,7 @@ static void a_dead_writers_commit_cannot_follow_a_recovery(void **state)
     sim_run(r->sim, 10000);
     op_cancel(op);
     assert_int_equal(await(r, op), -EINTR);
-    recover(r, "t/below/");
+    settle(r);
     for (unsigned i = 0; i < 3; i++)
         sim_client_release(r->writer, i, SIM_DELIVER);
     sim_run(r->sim, 10000);
@@ -674,7 +642,7 @@ static void a_commit_on_one_replica_cannot_follow_a_recovery(void **state)
     r->commits_on_one_node = false;
     assert_false(ballot_is_none(sim_disk_version(r->sim->nodes[0].disk, JOURNAL)));
     sim_node_crash(&r->sim->nodes[0], 1000000000);
-    recover(r, "t/");
+    settle(r);
     sim_node_start(&r->sim->nodes[0]);
     sim_node_kill(&r->sim->nodes[1]);
     sim_run(r->sim, 3000000);
@@ -908,7 +876,6 @@ int main(void)
         TEST(the_trace_of_a_completed_move_is_no_conflict),
         TEST(a_late_writer_revives_and_copies_nothing),
         TEST(a_replay_that_later_batches_overtake_changes_nothing),
-        TEST(the_writer_merges_an_append_and_a_replay_copies_it),
         TEST(a_name_that_is_used_often_is_no_conflict),
         TEST(a_dead_writers_commit_cannot_follow_a_recovery),
         TEST(a_commit_on_one_replica_cannot_follow_a_recovery),

@@ -194,7 +194,7 @@ static bool store_journal(const char *tree, bool is_live, uint32_t budget_ms)
     struct buf key = {0};
     struct answer a;
 
-    key_of_journal(&key, span_str(tree));
+    key_of_journal(&key, span_str(tree), 0);
     m.key = buf_span(&key);
     m.budget_ms = budget_ms;
     m.record.version = rig_ballot(++last_counter);

@@ -215,7 +215,7 @@ static void the_deletion_of_a_write_behind_tenancy_settles_its_journal(void **st
     assert_int_equal(tenancies_begin(&f->io, TREE, &f->own), 0);
     assert_int_equal(tenancies_read(&f->io, TREE, &seen), 0);
     assert_int_equal(tenancies_revoke(&f->io, TREE, &seen), 0);
-    key_of_journal(&key, TREE);
+    key_of_journal(&key, TREE, 0);
     assert_int_equal(
         cluster_read(f->io.cluster, &(struct read_args){.key = buf_span(&key)}, NULL, &journal), 0);
     assert_false(ballot_is_none(journal.rec.rec.version) || record_is_live(&journal.rec.rec));

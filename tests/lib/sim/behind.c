@@ -5,14 +5,9 @@
 #include <stdlib.h>
 
 #include "common/proto/key_class.h"
+#include "tests/lib/unit/warming.h"
 
-struct feed_report {
-    struct timer timer;
-    struct list link;
-    struct behind *to;
-    struct buf key;
-    struct ballot version;
-};
+#define HOLD_POLL_US 2000U
 
 static void on_wake(struct timer *t)
 {
@@ -38,51 +33,6 @@ static void on_diverged(void *arg)
     (void)arg;
 }
 
-void behind_start(struct behind *b, struct sim *s, struct keycache_opts opts, uint32_t timeout_ms)
-{
-    behind_start_in(b, sim_client_start(s, timeout_ms), opts);
-}
-
-void behind_start_in(struct behind *b, struct sim_client *process, struct keycache_opts opts)
-{
-    struct sim *s = process->sim;
-    struct client_opts storer;
-    int err;
-
-    *b = (struct behind){.process = process, .wake.fire = on_wake};
-    list_init(&b->reports);
-    storer = *client_options(b->process->client);
-    storer.seed = rng_next(&s->rng);
-    storer.proposer = (rng_next(&s->rng) & ~BALLOT_STEP_MAX) | (BALLOT_STEP_MAX + 1);
-    storer.reservations = NULL;
-    err = client_new(&storer, &b->storer);
-    assert(err == 0);
-    opts.defers_changes = true;
-    opts.changed = on_changed;
-    opts.diverged = on_diverged;
-    opts.client = b->storer;
-    opts.wake = wake;
-    opts.wake_arg = b;
-    err = keycache_new(&opts, &b->cache);
-    assert(err == 0);
-    behind_follow(b);
-    keycache_note_live(b->cache, true);
-}
-
-void behind_follow(struct behind *b)
-{
-    for (unsigned i = 0; i < client_layout(b->storer)->n_nodes; i++)
-        health_follow(b->process->health, i, 1);
-}
-
-static void report_free(struct feed_report *r)
-{
-    sim_timer_clear(r->to->process->sim, &r->timer);
-    list_remove(&r->link);
-    buf_fini(&r->key);
-    free(r);
-}
-
 static bool is_known_absent(struct keycache *kc, struct span key)
 {
     struct read_result res;
@@ -95,29 +45,87 @@ static bool is_known_absent(struct keycache *kc, struct span key)
     return is_absent;
 }
 
-static void on_report(struct timer *t)
+static void report(struct behind *b, const struct change *c)
 {
-    struct feed_report *r = container_of(t, struct feed_report, timer);
-
-    if (!r->to->ignores_new_names || !is_known_absent(r->to->cache, buf_span(&r->key)))
-        (void)keycache_note_change(r->to->cache, buf_span(&r->key), r->version);
-    report_free(r);
+    if (c->cause == CAUSE_RECALL)
+        keycache_note_recall(b->cache, c->group, c->key);
+    else if (c->key.len > 0 && key_rules(key_class_of(c->key))->feed == KEY_FEED_BATCHED &&
+             !(b->ignores_new_names && is_known_absent(b->cache, c->key)))
+        (void)keycache_note_change(b->cache, c->key, c->version);
 }
 
-void behind_report(struct behind *b, struct span key, struct ballot version)
+static void follow(struct behind *b, const struct sim_node *n)
 {
-    struct feed_report *r;
-    struct sim *s;
+    uint64_t *position = &b->positions[n->index];
+    struct buf lines = {0};
+    struct change c;
+    int err = changes_read(n->changes, *position, SIZE_MAX, &lines, position);
 
-    if (b->cache == NULL || key_rules(key_class_of(key))->feed != KEY_FEED_BATCHED)
-        return;
-    s = b->process->sim;
-    r = sim_alloc(sizeof(*r));
-    *r = (struct feed_report){.timer.fire = on_report, .to = b, .version = version};
-    buf_add_span(&r->key, key);
-    list_insert(&b->reports, &r->link);
-    sim_timer_set(s, &r->timer, s->now_us + rng_between(&s->rng, 1, BEHIND_FEED_DELAY_MAX_US),
-                  b->process);
+    assert(err == 0);
+    for (struct cursor left = cursor_of(buf_span(&lines)); changes_next(&left, &c);)
+        report(b, &c);
+    buf_fini(&lines);
+    health_follow(b->process->health, n->index, 1);
+    health_note_feed(b->process->health, n->index,
+                     change_stamp(changes_life(n->changes), *position));
+}
+
+static void on_feed(struct timer *t)
+{
+    struct behind *b = container_of(t, struct behind, feed);
+    struct sim *s = b->process->sim;
+
+    for (unsigned i = 0; i < client_layout(b->storer)->n_nodes; i++)
+        if (s->nodes[i].changes != NULL)
+            follow(b, &s->nodes[i]);
+    sim_timer_set(s, t, s->now_us + rng_between(&s->rng, 1, BEHIND_FEED_DELAY_MAX_US), b->process);
+}
+
+static struct client *add_client(struct sim_client *process, enum stance stance)
+{
+    struct client_opts opts = *client_options(process->client);
+    struct client *c;
+    int err;
+
+    opts.seed = rng_next(&process->sim->rng);
+    opts.proposer = (rng_next(&process->sim->rng) & ~BALLOT_STEP_MAX) | (BALLOT_STEP_MAX + 1);
+    opts.reservations = NULL;
+    opts.stance = stance;
+    err = client_new(&opts, &c);
+    assert(err == 0);
+    return c;
+}
+
+void behind_start(struct behind *b, struct sim_client *process, struct keycache_opts opts)
+{
+    int err;
+
+    *b = (struct behind){.process = process, .wake.fire = on_wake, .feed.fire = on_feed};
+    b->positions = sim_alloc(process->sim->n_nodes_max * sizeof(*b->positions));
+    client_act_for(process->client, BEHIND_HOLDER);
+    opts.client = b->storer = add_client(process, STANCE_FLUSHING);
+    opts.loader = b->loader = add_client(process, STANCE_THOROUGH);
+    opts.defers_changes = true;
+    opts.changed = on_changed;
+    opts.diverged = on_diverged;
+    opts.wake = wake;
+    opts.wake_arg = b;
+    err = keycache_new(&opts, &b->cache);
+    assert(err == 0);
+    on_feed(&b->feed);
+    keycache_note_live(b->cache, true);
+}
+
+bool behind_hold(struct behind *b, struct span dir, uint64_t for_us)
+{
+    struct sim *s = b->process->sim;
+
+    for (uint64_t until_us = s->now_us + for_us; !keycache_warm(b->cache, dir);) {
+        if (s->now_us >= until_us)
+            return false;
+        sim_run(s, HOLD_POLL_US);
+    }
+    return true;
 }
 
 void behind_kill(struct behind *b)
@@ -126,13 +134,13 @@ void behind_kill(struct behind *b)
     keycache_stop(b->cache);
     client_stop_background(b->process->client);
     client_stop_background(b->storer);
+    client_stop_background(b->loader);
     sim_client_hang_up(b->process);
     sim_timer_clear(b->process->sim, &b->wake);
-    for (struct list *l = b->reports.next, *next; l != &b->reports; l = next) {
-        next = l->next;
-        report_free(container_of(l, struct feed_report, link));
-    }
+    sim_timer_clear(b->process->sim, &b->feed);
     keycache_free(b->cache);
     b->cache = NULL;
     client_free(b->storer);
+    client_free(b->loader);
+    free(b->positions);
 }

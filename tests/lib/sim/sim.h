@@ -120,6 +120,7 @@ struct sim_opts {
     uint64_t sync_us;  /* how often stores sync; 0: before each write is acknowledged */
     bool repair;       /* nodes run node/repair/repair.h */
     bool expiry;       /* with repair: they also expire keys */
+    bool has_feeds;    /* nodes note their changes, without which nothing is delegated */
     bool may_batch;    /* a third of the seeds then batch messages, unless lies need them singly */
     bool new_cluster;  /* with repair: starts with new nodes that have yet to find each other */
     bool as_shipped;   /* clients are thrifty and reserve as real ones do, whatever the seed */
@@ -355,6 +356,7 @@ struct sim_node {
     unsigned index, n_starts, n_reverts;
     struct sim_clock clock;
     struct sim_disk *disk;   /* survives crashes */
+    struct changes *changes; /* likewise; with sim_opts.has_feeds */
     struct replica *replica; /* NULL: down */
     struct sim_view view;    /* while it is up */
     uint32_t first_epoch;    /* of the layout that it starts with: the one that added it */
@@ -373,7 +375,7 @@ struct sim_node {
     bool refuses; /* connections, although it is up */
     /* in a steady cluster: */
     uint64_t delay_us, blocks_us;   /* of each request; further, of one with blocks */
-    unsigned n_calls[MSG_TURN + 1]; /* requests sent to it, by kind */
+    unsigned n_calls[MSG_DELEGATE + 1]; /* requests sent to it, by kind */
     uint64_t n_value_bytes;         /* of the values and blocks in those */
     struct sim_link wire;
     struct timer restart, trapped, collect, turns_timer;

@@ -378,6 +378,7 @@ void sim_node_fini(struct sim_node *n)
     sim_timer_clear(n->sim, &n->restart);
     if (n->replica != NULL)
         process_end(n);
+    changes_free(n->changes);
     free(n->damaged);
     sim_disk_free(n->disk);
     if (n->snapshot != NULL)
@@ -424,6 +425,9 @@ void sim_node_start(struct sim_node *n)
     if ((n->n_starts++ > 0 && n->sim->opts.lies.forget_floor) || n->forgets_once)
         sim_disk_forget_floor(n->disk);
     n->forgets_once = false;
+    if (n->sim->opts.has_feeds && n->changes == NULL)
+        (void)changes_new(1, CHANGES_MAX, CHANGES_BYTES_MAX, &n->changes);
+    opts.changes = n->changes;
     opts.membership = n->view.membership;
     opts.store = sim_disk_open(n->disk);
     if (n->sim->opts.steady) {

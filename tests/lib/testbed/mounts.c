@@ -16,9 +16,11 @@
 #define POLL_US 20
 #define BEHIND_DELAY_MS 60000u /* so that only barriers store the changes */
 
-static void mount_one(struct world *w, struct mounted *m, bool write_behind)
+static void mount_one(struct world *w, struct mounted *m, const char *subdir, bool write_behind)
 {
-    struct fs_opts opts = {.cluster = testbed_connect(w->bed),
+    struct fs_opts opts = {.cluster =
+                               (write_behind ? testbed_connect_holder : testbed_connect)(w->bed),
+                           .subdir = span_str(subdir),
                            .defaults.umask = 022,
                            .policy = policy_of(write_behind ? MOUNT_WRITE_BEHIND : MOUNT_DEFAULT),
                            .writeback.timeout_ms = TESTBED_TIMEOUT_MS};
@@ -37,8 +39,10 @@ static struct world *world_new(unsigned n_nodes, bool write_behind)
     checks_invariants = true;
     w->bed = testbed_new(n_nodes, MOUNTS_VALUE_MAX);
     assert_int_equal(callers_new(&w->callers), 0);
-    mount_one(w, &w->a, write_behind);
-    mount_one(w, &w->b, false);
+    if (write_behind)
+        testbed_put(w->bed, MOUNTS_DELEGATED, "");
+    mount_one(w, &w->a, write_behind ? MOUNTS_DELEGATED : "", write_behind);
+    mount_one(w, &w->b, write_behind ? MOUNTS_DELEGATED : "", false);
     return w;
 }
 
@@ -58,6 +62,7 @@ int mounts_setup_write_behind(void **state)
 {
     struct world *w = world_new(TESTBED_NODES_MAX, true);
     struct keycache_opts opts = {.defers_changes = true,
+                                 .tree = span_str(MOUNTS_DELEGATED),
                                  .delay_ms = BEHIND_DELAY_MS,
                                  .clean_bytes_max = memory_budget(MEMORY_KEY_CACHE),
                                  .changed = cache_on_change,
@@ -72,6 +77,7 @@ int mounts_setup_write_behind(void **state)
     testbed_follow(w->bed);
     keycache_note_live(cluster_keycache(w->a.cluster), true);
     cache_on_live(fs_inodes(w->a.fs), true);
+    testbed_delegate(w->bed, w->a.cluster, MOUNTS_DELEGATED);
     *state = w;
     return 0;
 }

@@ -8,6 +8,7 @@
 #include "tests/lib/testbed/testbed.h"
 
 #define MOUNTS_VALUE_MAX (16u << 20)
+#define MOUNTS_DELEGATED "t/" /* with write-behind: the root of both mounts, which a holds */
 
 struct mounted {
     struct cluster *cluster;

@@ -8,8 +8,10 @@
 #include "common/base/log.h"
 #include "common/client/round/health.h"
 #include "tests/lib/unit/replica_shortcuts.h"
+#include "tests/lib/unit/warming.h"
 
 #define CLUSTER_ID 7u
+#define FEED_LIFE 1u
 #define POLL_US 500u
 
 static struct testbed *current;
@@ -67,6 +69,8 @@ static void open_node(struct testbed *t, unsigned i, unsigned replication_factor
 static void close_node(struct testbed_node *n)
 {
     replica_close(n->replica);
+    changes_free(n->changes);
+    n->changes = NULL;
     n->store->ops->close(n->store);
     config_free(n->cfg);
 }
@@ -113,6 +117,8 @@ static void open_client(void *arg)
         .cfg = t->cfg, .n_threads = 1, .timeout_ms = TESTBED_TIMEOUT_MS, .self = MESSAGE_NODE_NONE};
     struct err why = {0};
 
+    opts.holder = t->next_holder;
+    t->next_holder = 0;
     testbed_check(cluster_open(&opts, &t->clients[t->n_clients], &why), "opening a client", &why);
     t->n_clients++;
 }
@@ -126,6 +132,16 @@ struct cluster *testbed_connect(struct testbed *t)
     while (t->n_clients == i || !are_nodes_healthy(t))
         vt_sleep(POLL_US);
     return t->clients[i];
+}
+
+struct cluster *testbed_connect_holder(struct testbed *t)
+{
+    for (struct testbed_node *n = t->nodes; n < t->nodes + t->n_nodes && n->changes == NULL; n++) {
+        testbed_check(changes_new(FEED_LIFE, 1, CHANGES_BYTES_MAX, &n->changes), "a feed", NULL);
+        n->replica->opts.changes = n->changes;
+    }
+    t->next_holder = t->n_clients + 1;
+    return testbed_connect(t);
 }
 
 const struct config *testbed_config(struct testbed *t)
@@ -203,6 +219,25 @@ void testbed_follow(struct testbed *t)
     for (unsigned i = 1; i < t->n_clients; i++)
         for (unsigned node = 0; node < t->n_nodes; node++)
             health_follow(cluster_health(t->clients[i]), node, clock_now_us());
+}
+
+/* The mount hears of a recall with its next renewal. */
+void testbed_delegate(struct testbed *t, struct cluster *c, const char *dir)
+{
+    for (unsigned node = 0; node < t->n_nodes; node++)
+        health_note_feed(cluster_health(c), node, change_stamp(FEED_LIFE, UINT32_MAX));
+    while (!keycache_warm(cluster_keycache(c), span_str(dir)))
+        vt_sleep(POLL_US);
+}
+
+static void skip_journal(void *, struct span, uint64_t)
+{
+}
+
+void testbed_expire_delegations(struct testbed *t)
+{
+    for (unsigned node = 0; node < t->n_nodes; node++)
+        (void)replica_expire_delegations(t->nodes[node].replica, skip_journal, NULL);
 }
 
 void testbed_pass_time(struct testbed *t, uint64_t us)

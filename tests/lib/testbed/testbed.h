@@ -28,6 +28,7 @@ struct testbed;
 struct testbed *testbed_new(unsigned n_nodes, uint64_t max_value_size);
 /* Returns a further client, which has heard from all nodes. The testbed owns it. */
 struct cluster *testbed_connect(struct testbed *t);
+struct cluster *testbed_connect_holder(struct testbed *t); /* as a write-behind mount does */
 /* For a client that the test opens, and closes before testbed_free(). */
 const struct config *testbed_config(struct testbed *t);
 /* Stops all clients, as fs_free() requires. */
@@ -36,6 +37,10 @@ void testbed_free(struct testbed *t); /* stops it first */
 
 /* From now on the clients' results are `followed`, as if the change feed were live. */
 void testbed_follow(struct testbed *t);
+/* Waits until the directory is delegated to a client whose key cache defers changes. */
+void testbed_delegate(struct testbed *t, struct cluster *c, const char *dir);
+/* Ends the delegations that have not been renewed in time. Replays no journal. */
+void testbed_expire_delegations(struct testbed *t);
 void testbed_pass_time(struct testbed *t, uint64_t us);
 /* Runs all jobs of cluster_post_after(), as if it were time. False: there were none. */
 bool testbed_run_delayed(struct testbed *t);
@@ -59,7 +64,7 @@ void testbed_let_vote(struct testbed *t, unsigned node);
 /* Returns the sender's incarnation in the last HELLO from a client that the test has opened. */
 uint64_t testbed_incarnation_told(struct testbed *t, unsigned node);
 
-/* --- the other client --- */
+/* --- the other client; its reads recall nothing --- */
 
 /* False: the key is not live. value may be NULL; it outlasts the next call, but not two. */
 bool testbed_get(struct testbed *t, const char *key, struct span *value);

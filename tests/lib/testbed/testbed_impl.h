@@ -27,6 +27,7 @@ struct testbed_node {
     struct config *cfg;
     struct store *store;
     struct replica *replica;
+    struct changes *changes; /* once there is a holder; nobody reads them */
     enum testbed_node_state state;
     unsigned n_ignored; /* for which nobody has waited yet */
     uint64_t n_sent, incarnation_told;
@@ -65,6 +66,7 @@ struct testbed {
     struct testbed_node nodes[TESTBED_NODES_MAX];
     struct cluster *clients[TESTBED_CLIENTS_MAX]; /* the first is the other client */
     unsigned n_clients;
+    uint64_t next_holder;
     /* A thread's process tells whose requests it sends, and whether it is an I/O thread. */
     struct vt_process *test, *other, *connected;
     struct vt_queue changed; /* woken when a count or a list in `nodes`, `net` or `calls` changes */

@@ -134,8 +134,10 @@ void testbed_hide_writes(struct testbed *t, const char *key)
 
 bool testbed_get(struct testbed *t, const char *key, struct span *value)
 {
-    struct read_args args = {
-        .key = span_str(key), .want_value = value != NULL, .length = value != NULL ? READ_ALL : 0};
+    struct read_args args = {.key = span_str(key),
+                             .want_value = value != NULL,
+                             .length = value != NULL ? READ_ALL : 0,
+                             .is_passive = true};
     struct read_result res = {0};
     bool is_live;
 
@@ -158,7 +160,8 @@ unsigned testbed_n_live(struct testbed *t)
 
     do {
         struct list_result last = page;
-        struct list_args args = {.start_after = buf_span(&last.next), .limit = LIST_LIMIT_DEFAULT};
+        struct list_args args = {
+            .start_after = buf_span(&last.next), .limit = LIST_LIMIT_DEFAULT, .is_passive = true};
 
         testbed_check(cluster_list(t->clients[0], &args, NULL, &page), "listing", &page.why);
         list_result_fini(&last);
