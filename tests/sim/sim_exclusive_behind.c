@@ -28,8 +28,9 @@
 #include "tests/lib/sim/behind.h"
 #include "tests/lib/sim/schedule.h"
 
-#define TREE span_str("t/")
-#define JOURNAL span_of("\0journal/t/batch", 16)
+#define PARENT span_str("p/") /* delegated to the successor, so that it defers the tree's marker */
+#define TREE span_str("p/t/")
+#define JOURNAL span_of("\0journal/p/t/batch", 18)
 #define N_KEYS 8U /* a file, and then the directory of the same name */
 #define STATES_MAX 64U
 #define USABLE_US 900000U
@@ -124,8 +125,8 @@ struct op *__wrap_write_begin(struct client *c, const struct write_args *args, w
 
 static struct span key_of(unsigned k)
 {
-    static const char *const keys[N_KEYS] = {"t/a", "t/a/", "t/b", "t/b/",
-                                             "t/c", "t/c/", "t/d", "t/d/"};
+    static const char *const keys[N_KEYS] = {"p/t/a", "p/t/a/", "p/t/b", "p/t/b/",
+                                             "p/t/c", "p/t/c/", "p/t/d", "p/t/d/"};
 
     return span_str(keys[k]);
 }
@@ -223,7 +224,7 @@ static void mount_and_list(struct run *r, struct behind *b, struct sim_client *p
     struct list_args args = {.prefix = TREE, .delimiter = true, .limit = LIST_LIMIT_DEFAULT};
 
     behind_start(b, process, opts);
-    assert_true(behind_hold(b, TREE, HOLD_US));
+    assert_true(behind_hold(b, b == &r->old ? TREE : PARENT, HOLD_US));
     assert_int_equal(await(r, keycache_list(b->cache, process->client, &args, on_listed, r)), 0);
 }
 
@@ -321,7 +322,7 @@ static void deliver_late(struct run *r, unsigned node)
 /* The late messages to these nodes arrive between the changes and their batch. */
 static void store_new_batch(struct run *r, unsigned n_nodes)
 {
-    assert_true(behind_hold(&r->new, TREE, HOLD_US));
+    assert_true(behind_hold(&r->new, PARENT, HOLD_US));
     for (unsigned k = 0; k < N_KEYS; k += 2)
         if (draw(r, 4) > 0)
             change(r, &r->new, &r->expected, k + (draw(r, 8) == 0));
@@ -370,9 +371,9 @@ static void play(struct run *r, struct sim_client *successor)
     /* Enough batches push the ids of the old mount's writes out of the records. */
     unsigned n_early = draw(r, 6) == 0 ? 2 * RECENT_MAX : draw(r, 3);
 
-    put(r, &r->old, span_str("t/first"), ++r->stamp); /* so that the directory has existed */
+    put(r, &r->old, span_str("p/t/first"), ++r->stamp); /* so that the directory has existed */
     assert_int_equal(barrier(r, &r->old), 0);
-    put(r, &r->old, span_str("t/first"), 0);
+    put(r, &r->old, span_str("p/t/first"), 0);
     assert_int_equal(barrier(r, &r->old), 0);
     fail_old_mount(r);
     if (draw(r, 3) == 0)

@@ -107,7 +107,7 @@ struct run {
 
 /* --- planted faults --------------------------------------------------------------------------- */
 
-static enum { HONEST, NO_JOURNAL, NO_CONDITIONS, EARLY_BARRIER, STAYS_COMPLETE } planted;
+static enum { HONEST, NO_JOURNAL, NO_CONDITIONS, EARLY_BARRIER, LOSSY_FEED } planted;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 typeof(journal_decode) __real_journal_decode, __wrap_journal_decode;
@@ -679,6 +679,7 @@ static struct run *run_new(struct plan plan)
                             .net = {.delay_us = 1000},
                             .clocks_apart_us = 1000000,
                             .repair = plan.trouble != NO_TROUBLE,
+                            .clients_probe_all = true,
                             .has_feeds = true,
                             .may_batch = plan.trouble < FULL_QUOTA,
                             .scrub_us = 2000000,
@@ -689,13 +690,13 @@ static struct run *run_new(struct plan plan)
     run->plan = plan;
     run->tap.route = route;
     assert_int_equal(sim_new(&opts, &run->sim), 0);
-    run->sim->tap = &run->tap;
     cache.clean_bytes_max = plan.seed % 5 == 0 ? 6000 : memory_budget(MEMORY_KEY_CACHE);
     behind_start(&run->mount, sim_client_start(run->sim, TIMEOUT_MS), cache);
-    run->mount.ignores_new_names = planted == STAYS_COMPLETE;
+    run->mount.unreported = planted == LOSSY_FEED ? FOREIGN_KEY : (struct span){0};
     run->observer = sim_client_start(run->sim, PATIENT_MS)->client;
     actor_start(run, EXPIRER, start_expiry, 100000);
-    assert_true(behind_hold(&run->mount, TREE, HOLD_US) || run->mount.process->killed);
+    assert_true(behind_hold(&run->mount, TREE, HOLD_US));
+    run->sim->tap = &run->tap;
     return run;
 }
 
@@ -909,7 +910,7 @@ static void later_batches_do_not_overtake_a_journal_that_is_left(void **state)
 static void the_checker_catches_planted_faults(void **state)
 {
     (void)state;
-    for (planted = NO_JOURNAL; planted <= STAYS_COMPLETE; planted++) {
+    for (planted = NO_JOURNAL; planted <= LOSSY_FEED; planted++) {
         struct plan plan = {.has_rival = planted == NO_CONDITIONS, .n_calls = 60};
         struct err violation = {""};
 

@@ -149,7 +149,6 @@ static void a_conflict_fails_one_barrier_and_one_sync(void **state)
     mounted_put(&w->a, "f", "mine");
     testbed_fail(w->bed, (struct fault){.err = -EHOSTDOWN});
     testbed_pass_time(w->bed, UINT64_C(2) * DELEGATION_EXPIRY_US);
-    testbed_expire_delegations(w->bed);
     testbed_put(w->bed, MOUNTS_DELEGATED "f", "theirs");
     assert_true(testbed_heal(w->bed));
     testbed_pass_time(w->bed, RETRY_US);

@@ -33,24 +33,12 @@ static void on_diverged(void *arg)
     (void)arg;
 }
 
-static bool is_known_absent(struct keycache *kc, struct span key)
-{
-    struct read_result res;
-    bool is_absent;
-
-    if (!keycache_try_read(kc, &(struct read_args){.key = key}, &res))
-        return false;
-    is_absent = !record_is_live(&res.rec.rec);
-    read_result_fini(&res);
-    return is_absent;
-}
-
 static void report(struct behind *b, const struct change *c)
 {
     if (c->cause == CAUSE_RECALL)
         keycache_note_recall(b->cache, c->group, c->key);
     else if (c->key.len > 0 && key_rules(key_class_of(c->key))->feed == KEY_FEED_BATCHED &&
-             !(b->ignores_new_names && is_known_absent(b->cache, c->key)))
+             !span_eq(c->key, b->unreported))
         (void)keycache_note_change(b->cache, c->key, c->version);
 }
 

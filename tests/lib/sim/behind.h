@@ -17,7 +17,7 @@ struct behind {
     struct keycache *cache; /* NULL once it is dead */
     struct timer wake, feed;
     uint64_t *positions;    /* of the feed, by node */
-    bool ignores_new_names; /* a lie: a name that is known to be absent stays so */
+    struct span unreported; /* a lie: the feed leaves this key out */
 };
 
 /* Takes tree, delay_ms and clean_bytes_max from opts. */

@@ -230,16 +230,6 @@ void testbed_delegate(struct testbed *t, struct cluster *c, const char *dir)
         vt_sleep(POLL_US);
 }
 
-static void skip_journal(void *, struct span, uint64_t)
-{
-}
-
-void testbed_expire_delegations(struct testbed *t)
-{
-    for (unsigned node = 0; node < t->n_nodes; node++)
-        (void)replica_expire_delegations(t->nodes[node].replica, skip_journal, NULL);
-}
-
 void testbed_pass_time(struct testbed *t, uint64_t us)
 {
     unsigned n_hooks = t->calls.n_hooks;

@@ -39,8 +39,6 @@ void testbed_free(struct testbed *t); /* stops it first */
 void testbed_follow(struct testbed *t);
 /* Waits until the directory is delegated to a client whose key cache defers changes. */
 void testbed_delegate(struct testbed *t, struct cluster *c, const char *dir);
-/* Ends the delegations that have not been renewed in time. Replays no journal. */
-void testbed_expire_delegations(struct testbed *t);
 void testbed_pass_time(struct testbed *t, uint64_t us);
 /* Runs all jobs of cluster_post_after(), as if it were time. False: there were none. */
 bool testbed_run_delayed(struct testbed *t);

@@ -36,12 +36,19 @@ static struct request *request_at(struct list *link)
 
 /* --- the nodes -------------------------------------------------------------------------------- */
 
+/* These nodes have no client with which to replay it. */
+static void skip_journal(void *, struct span, uint64_t)
+{
+}
+
 static void serve(const struct request *rq, struct buf *out)
 {
     struct span bytes = buf_span(&rq->connection->body);
     struct replica_request *served = NULL;
     struct reply reply = REPLY_NONE;
 
+    if (rq->node->changes != NULL)
+        (void)replica_expire_delegations(rq->node->replica, skip_journal, NULL);
     if (batch_frame_detect(bytes)) {
         testbed_check(replica_serve_batch(rq->node->replica, NULL, NULL, bytes, out), "a batch",
                       NULL);
