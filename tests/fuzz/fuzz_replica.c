@@ -591,6 +591,7 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
     case MSG_VIEW:
     case MSG_USAGE:
     case MSG_TURN:
+    case MSG_DELEGATE:
         abort(); /* see is_of_model() */
     }
     buf_fini(&unknown.bytes);

@@ -27,6 +27,7 @@ static const struct {
     {MSG_HOLD, MSG_RESTORE, KEY_ONE},
     {MSG_REAP, MSG_DROPS, KEY_NONE},
     {MSG_TURN, 0, KEY_ONE},
+    {MSG_DELEGATE, 0, KEY_NONE},
 };
 
 static const struct {
@@ -38,7 +39,7 @@ static const struct {
     {ANS_NEED_VALUE, false, false, false}, {ANS_LIST, false, false, true},
     {ANS_HELLO, false, false, false},      {ANS_ERROR, false, false, false},
     {ANS_DIGEST, false, false, false},     {ANS_KEYS, false, false, true},
-    {ANS_BLOCKS, false, false, false},
+    {ANS_BLOCKS, false, false, false},     {ANS_DELEGATE, false, false, false},
 };
 
 struct span grammar_key(unsigned i)
@@ -276,6 +277,24 @@ static void pick_splice(struct input *in, struct made *made, struct message *m)
     memmove(made->value.data, made->value.data + m->spliced_len, made->value.len);
 }
 
+/* Two holders meet in three directories. */
+static void pick_claims(struct input *in, struct made *made, struct message *m)
+{
+    static const char *const prefixes[] = {"a/", "a/b/", "a0/"};
+
+    buf_clear(&made->bytes);
+    for (unsigned n = 1 + input_pick(in, 3); n > 0; n--) {
+        struct span prefix = span_str(prefixes[input_pick(in, N_ELEMENTS(prefixes))]);
+
+        claim_add(&made->bytes, (struct claim){input_pick(in, 4), prefix});
+    }
+    m->key = span_of("\0journal/batch", 14);
+    m->claim = input_pick(in, CLAIM_RETURN + 1);
+    m->claims = buf_span(&made->bytes);
+    m->ext.is_listed = true;
+    extension_require(&m->ext, EXT_HOLDER, 1 + input_pick(in, 2));
+}
+
 void grammar_request(struct input *in, uint64_t ring, struct made *made, struct message *out)
 {
     unsigned kind = input_pick(in, N_ELEMENTS(requests)), how = input_u8(in);
@@ -318,6 +337,8 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
         m.tombstones = pick_tombstones(in, made);
     if (m.kind == MSG_TURN)
         m.turn = (struct turn_request){how % (TURN_EXTEND + 1), m.node, m.limit, how};
+    if (m.kind == MSG_DELEGATE)
+        pick_claims(in, made, &m);
     add_block_fields(in, made, &m);
     if (m.flags & MSG_SPLICE)
         pick_splice(in, made, &m);
@@ -437,7 +458,7 @@ void grammar_answer(struct input *in, enum answer_kind wanted, uint64_t clock_ms
         buf_clear(&made->bytes);
         a.digests = buf_span(&made->attrs);
     }
-    if (a.kind == ANS_BLOCKS)
+    if (a.kind == ANS_BLOCKS || a.kind == ANS_DELEGATE)
         pick_block_states(in, made, &a);
     a.status = 400 + input_u8(in);
     a.text = span_str("made up");

@@ -68,7 +68,7 @@ static void make_messages(void)
 {
     struct span key = grammar_key(2);
 
-    for (unsigned i = 0; i < 24; i++) {
+    for (unsigned i = 0; i < 26; i++) {
         uint8_t bytes[256];
         struct input in = choices(i, bytes);
         struct made made = {0};
@@ -77,7 +77,7 @@ static void make_messages(void)
         struct answer a;
 
         buf_u8(&out, 1);
-        if (i < 12) {
+        if (i < 14) {
             buf_u8(&out, 0);
             buf_u8(&out, 0);
             grammar_request(&in, 7, &made, &m);
@@ -107,7 +107,7 @@ static void make_entries(void)
         buf_u8(&out, 2);
         buf_u8(&out, 0);
         (void)grammar_entries(&in, &out);
-        save("message", 24 + i, buf_span(&out));
+        save("message", 26 + i, buf_span(&out));
         buf_fini(&out);
     }
 }

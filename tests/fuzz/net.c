@@ -176,6 +176,8 @@ static enum answer_kind fitting(enum message_kind kind)
         return ANS_USAGE;
     case MSG_TURN:
         return ANS_TURN;
+    case MSG_DELEGATE:
+        return ANS_DELEGATE;
     }
     return ANS_ERROR;
 }

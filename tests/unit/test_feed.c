@@ -43,6 +43,14 @@ static void on_changed(void *arg, struct span key, struct ballot version, enum f
                    version.counter);
 }
 
+static void on_recalled(void *arg, uint64_t tag, struct span prefix)
+{
+    struct fixture *f = arg;
+
+    (void)snprintf(f->changes[f->n_changes++], sizeof(f->changes[0]), "recall %.*s %" PRIx64,
+                   (int)prefix.len, (const char *)prefix.data, tag);
+}
+
 static void on_live(void *arg, bool live)
 {
     struct fixture *f = arg;
@@ -67,7 +75,8 @@ static void on_probed(void *arg, struct hello_result *res)
 static int setup_with(void **state, const char *query)
 {
     struct fixture *f = calloc(1, sizeof *f);
-    struct feed_opts opts = {.changed = on_changed, .live = on_live, .arg = f, .query = query};
+    struct feed_opts opts = {
+        .changed = on_changed, .recalled = on_recalled, .live = on_live, .arg = f, .query = query};
 
     assert_non_null(f);
     hand_init(&f->h, N_NODES, N_NODES, 1000);
@@ -391,6 +400,20 @@ static void a_node_that_catches_up_too_slowly_is_lost(void **state)
     assert_non_null(f->h.streams[1]); /* the stream stays open */
 }
 
+static void a_recall_names_a_prefix_and_its_holder(void **state)
+{
+    struct fixture *f = *state;
+
+    greet_all(f);
+    say(f, 0, 6, ",\"recall\":\"d/\",\"holder\":\"00000000000000ab\"");
+    say(f, 1, 6, ",\"recall_base64\":\"/y8=\",\"holder\":\"00000000000000ab\"");
+    say(f, 2, 6, ",\"recall\":\"d/\"");
+    assert_int_equal(f->n_changes, 2);
+    assert_string_equal(f->changes[0], "recall d/ ab");
+    assert_string_equal(f->changes[1], "recall \xff/ ab");
+    assert_int_equal(followed_us(f, 2), 0); /* its line was malformed */
+}
+
 static void a_gap_and_another_life_lose_the_node(void **state)
 {
     struct fixture *f = *state;
@@ -576,6 +599,7 @@ int main(void)
         TEST(a_broken_connection_is_resumed_after_the_last_change),
         TEST(a_node_whose_connection_is_resumed_too_late_was_lost),
         TEST(a_node_that_catches_up_too_slowly_is_lost),
+        TEST(a_recall_names_a_prefix_and_its_holder),
         TEST(a_gap_and_another_life_lose_the_node),
         TEST(a_node_that_is_away_is_not_asked_in_a_loop),
         TEST(one_that_greets_and_ends_is_not_asked_in_a_loop),

@@ -519,6 +519,39 @@ static void flags_of_another_kind_are_refused(void **state)
     }
 }
 
+static void claims_name_directories_in_the_tree_of_a_journal(void **)
+{
+    static const char claims[] = "\5\0\0\0\0\0\0\0\4\0a/d/";
+    /* Counted from the end of the fields: the action, the prefix's length, its start and its end. */
+    static const struct {
+        size_t back;
+        uint8_t byte;
+    } edits[] = {{19, CLAIM_RETURN + 1}, {6, 5}, {4, 'b'}, {2, 0}, {1, 'x'}};
+    struct message got, m = {.kind = MSG_DELEGATE,
+                             .key = span_of("\0journal/a/batch", 16),
+                             .claim = CLAIM_TAKE,
+                             .claims = span_of(claims, sizeof(claims) - 1)};
+    struct answer a = {.kind = ANS_DELEGATE, .states = span_str("\1\2"), .text = span_str("who")};
+    struct buf b = {0};
+
+    for (size_t i = 0; i < sizeof(edits) / sizeof(*edits); i++) {
+        message_encode(&b, &m);
+        assert_int_equal(message_decode(buf_span(&b), &got, &(size_t){0}), 0);
+        assert_true(got.claim == m.claim && span_eq(got.claims, m.claims));
+        b.data[b.len - 8 - edits[i].back] = edits[i].byte;
+        assert_int_equal(decode_resealed(&b, decode_request), -EBADMSG);
+        buf_clear(&b);
+    }
+    message_encode(&b, &m);
+    b.data[AT_KEY] = '-';
+    assert_int_equal(decode_resealed(&b, decode_request), -EBADMSG);
+    buf_clear(&b);
+    answer_encode(&b, m.key, &a);
+    assert_int_equal(answer_decode(buf_span(&b), m.key, &a, &(size_t){0}), 0);
+    assert_true(span_eq(a.states, span_str("\1\2")) && span_eq(a.text, span_str("who")));
+    buf_fini(&b);
+}
+
 static void invalid_keys_are_refused(void **state)
 {
     struct world *w = *state;
@@ -874,6 +907,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(unknown_kinds_and_surplus_bytes_are_refused, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(flags_of_another_kind_are_refused, setup, teardown),
+        cmocka_unit_test_setup_teardown(claims_name_directories_in_the_tree_of_a_journal, setup, teardown),
         cmocka_unit_test_setup_teardown(invalid_keys_are_refused, setup, teardown),
         cmocka_unit_test_setup_teardown(lists_with_an_impossible_limit_are_refused, setup,
                                         teardown),
