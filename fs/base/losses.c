@@ -101,7 +101,7 @@ static int take_locked(struct losses *l, uint64_t file)
 static bool concerns_only_file(enum loss_cause cause)
 {
     return cause == LOSS_LOCK_REVOKED || cause == LOSS_UNLOCK_FAILED ||
-           cause == LOSS_OVERWRITE_FAILED;
+           cause == LOSS_FILE_REPLACED || cause == LOSS_OVERWRITE_FAILED;
 }
 
 void losses_record(struct losses *l, const struct loss *loss)

@@ -20,7 +20,7 @@ enum loss_cause {
     LOSS_CRASH,            /* of the previous worker */
 };
 
-/* Each reports the losses since it last did. A barrier omits those of locks and failed calls. */
+/* Each reports the losses since it last did. A barrier omits those that were not deferred. */
 enum loss_reader { READER_BARRIER, READER_SYNC, N_LOSS_READERS };
 
 struct loss {
