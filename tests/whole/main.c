@@ -257,6 +257,7 @@ static void prepare(const char *path)
     if (fingerprint == MAP_FAILED)
         abort();
     (void)unsetenv("JOURNAL_STREAM");
+    (void)unsetenv("KVFS_NO_QUIET_TIME");
     imports_replace("libfuse3.so");
     checks_invariants = true;
     tally_open();

@@ -207,12 +207,20 @@ static void check_leftovers(struct program *p)
     await_empty_disks();
 }
 
+static bool has_mode(const char *part)
+{
+    for (const struct seat *s = world.seats; s < world.seats + world.n_seats; s++)
+        if (strstr(mode_names[s->mode], part) != NULL)
+            return true;
+    return false;
+}
+
 /* Skipping the other worlds, instead of changing them, keeps each seed's meaning. */
 static bool is_wanted(void)
 {
-    const char *copies = getenv("KVFS_SIM_COPIES");
+    const char *copies = getenv("KVFS_SIM_COPIES"), *mode = getenv("KVFS_SIM_MODE");
 
-    return faults_are_wanted() &&
+    return faults_are_wanted() && (mode == NULL || has_mode(mode)) &&
            (copies == NULL || strchr(copies, '0' + (int)world.n_replicas) != NULL);
 }
 

@@ -5,6 +5,7 @@
 #include "tests/whole/world.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "common/base/minmax.h"
 #include "common/host/budgets.h"
@@ -72,15 +73,13 @@ static struct area *area_for(enum mode mode)
 {
     struct area *a;
 
-    if (mode < MODE_WRITEBEHIND)
+    if (mode < MODE_EXCLUSIVE)
         return &world.areas[0];
     for (a = world.areas + 1; a < world.areas + world.n_areas; a++)
-        if (a->kind == AREA_EXCLUSIVE && a->mode == mode && a->n_seats <= STANDBYS_MAX)
+        if (a->mode == mode && a->n_seats <= STANDBYS_MAX)
             return a;
-    *a = (struct area){.kind = mode == MODE_WRITEBEHIND ? AREA_PRIVATE : AREA_EXCLUSIVE,
-                       .mode = mode};
-    (void)snprintf(a->dir, sizeof(a->dir), "%s%u/", a->kind == AREA_PRIVATE ? "own" : "service",
-                   world.n_areas++ % 100);
+    *a = (struct area){.kind = AREA_EXCLUSIVE, .mode = mode};
+    (void)snprintf(a->dir, sizeof(a->dir), "service%u/", world.n_areas++ % 100);
     return a;
 }
 
@@ -120,6 +119,7 @@ static void draw_seats(void)
 {
     unsigned modes = chance(500) ? 1U << MODE_DEFAULT : 0;
 
+    modes |= chance(250) ? 1U << MODE_WRITEBEHIND : 0;
     do
         modes |= 1U << draw_between(0, N_MODES - 1);
     while (chance(400));
@@ -219,6 +219,12 @@ static void draw_settings(void)
     if (world.has_small_machines && chance(500))
         world.dirty_budget = draw_scale(16, world.value_len_max);
     world.encodings = chance(500) ? ENCODINGS_MEASURED : ENCODINGS_FORCED;
+    world.has_quiet_time = chance(500); /* which hides most races for a delegation */
+    if (!world.has_quiet_time)
+        (void)setenv("KVFS_NO_QUIET_TIME", "1", 1);
+    tally_add(TOPIC_WORLD, "no quiet time", !world.has_quiet_time);
+    tally_add(TOPIC_WORLD, "a delegation", 0);
+    tally_add(TOPIC_WORLD, "a recall of deferred changes", 0);
     tally_add(TOPIC_WORLD, "tiny budgets", world.dirty_budget != 0);
     tally_add(TOPIC_WORLD, "small machines", world.has_small_machines);
     tally_add(TOPIC_WORLD, "short pages", world.page_len != 0);

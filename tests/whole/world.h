@@ -37,9 +37,8 @@ enum feed_use {
 };
 
 enum area_kind {
-    AREA_SHARED = 1,    /* written by all ordinary mounts, and over HTTP */
-    AREA_PRIVATE = 2,   /* written by one write-behind mount */
-    AREA_EXCLUSIVE = 4, /* held by one exclusive mount at a time */
+    AREA_SHARED = 1,    /* written by all other mounts, and over HTTP */
+    AREA_EXCLUSIVE = 2, /* held by one exclusive mount at a time */
 };
 
 /* A top-level directory, and the workloads that run in it. */
@@ -47,7 +46,7 @@ struct area {
     char dir[16]; /* ends in '/' */
     enum area_kind kind;
     enum mode mode; /* of its mounts, unless it is shared */
-    unsigned n_seats, n_sessions, n_setbacks;
+    unsigned n_seats, n_sessions;
     struct session *latest;
     void *models[WORKLOADS_MAX]; /* by workload; NULL: that one does not run here */
 };
@@ -67,6 +66,13 @@ struct seat {
     struct episode paused, slow;
 };
 
+/* What lapses.c knows of a write-behind mount. Times are the latest, or 0. */
+struct deferring {
+    struct keycache *cache; /* NULL: it has asked for no delegation, or has ended */
+    uint64_t held_us, flushed_us, lapsed_us;
+    bool is_lapsing;
+};
+
 /* One run of kvfs. */
 struct session {
     struct seat *seat;
@@ -76,6 +82,8 @@ struct session {
     uint64_t started_us, mounted_us;
     unsigned n_setbacks;          /* discards and conflicts that it has logged */
     unsigned n_reported_setbacks; /* by a barrier of write-behind */
+    uint64_t upset_us; /* when write-behind last had a conflict, or lost deferred data; or 0 */
+    struct deferring deferring;
     unsigned n_failed_closes;
     bool has_lost_tree, has_locked;
     bool has_got_signal;   /* SIGTERM, while its programs still ran */
@@ -133,7 +141,7 @@ struct world {
     unsigned block_lease_s, tombstone_age_s, scrub_period_s, clock_wait_s; /* 0: the default */
     unsigned page_len; /* keys in a node's page, and in a step of its collector; 0: the default */
     enum encodings encodings;
-    bool has_tokens, has_small_machines;
+    bool has_tokens, has_small_machines, has_quiet_time;
     uint64_t dirty_budget; /* also for MEMORY_OPEN_CONTENTS; 0: they follow from the memory */
 
     enum phase phase;
@@ -148,7 +156,7 @@ struct world {
     struct episode lagging_node;      /* its messages or its disk are late */
     struct timeline slow_transfers;   /* a long message was moving over a slow link */
     struct episode full, damage, slow_node, clocks_ahead, clocks_behind;
-    bool has_changed_ring, has_skewed_mount;
+    bool has_changed_ring, has_skewed_mount, has_conflicts;
     uint64_t unnoticed_step_us; /* the sum of the corrections that nodes take for noise */
     uint64_t node_started_us;   /* most recently */
     unsigned n_faults;          /* running */

@@ -107,6 +107,9 @@ void __wrap_losses_record(struct losses *l, const struct loss *loss)
     add_mishap(&discards, file,
                (struct mishap){.session = s, .cause = loss->cause, .err = loss->err});
     history_note_setback(s, file);
+    if (mode_is_write_behind(s->seat->mode) &&
+        (loss->cause == LOSS_UNSTORABLE || loss->cause == LOSS_EXIT))
+        history_note_upset(s);
     __real_losses_record(l, loss);
     REQUIRE(DURABLE, trees_note_discard(s, loss) || is_explained_at_once(s, loss),
             "%s discards data of %.*s, which no fault explains", s->seat->machine->name,

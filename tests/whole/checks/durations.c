@@ -10,6 +10,7 @@
 #include "common/base/minmax.h"
 #include "common/proto/key_class.h"
 #include "tests/whole/checks/errors.h"
+#include "tests/whole/checks/lapses.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/workloads/program.h"
@@ -111,8 +112,11 @@ static uint64_t limit_us(const struct answered *r)
 {
     const struct seat *seat = r->session->seat;
     uint64_t us = count_timeouts(r) * timeout_us() + spread_us(r);
+    auto recalls = timeline_overlap(lapses_stalled_recalls(), r->sent_us);
 
     us += timeline_overlap(&world.slow_transfers, r->sent_us).total_us;
+    /* writebehind.md: the wait for a recall does not count, and restarts the timeout. */
+    us += recalls.total_us + recalls.n_periods * timeout_us();
     if (seat->mode == MODE_HARD)
         us += timeline_overlap(reach_in_doubt(seat), r->sent_us).total_us;
     if (may_await_silent_mount(r))

@@ -8,6 +8,7 @@
 #include "common/base/text.h"
 #include "tests/whole/checks/discards.h"
 #include "tests/whole/checks/history.h"
+#include "tests/whole/checks/lapses.h"
 #include "tests/whole/checks/staging.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/faults/faults.h"
@@ -117,7 +118,8 @@ static bool may_release_lock(const struct attempt *a)
 static bool may_be_barrier(const struct attempt *a)
 {
     return may_release_lock(a) ||
-           is_call_of(a, "fsync fdatasync ioctl write writev append appendv");
+           is_call_of(
+               a, "fsync fdatasync ioctl write writev append appendv fallocate copy_file_range");
 }
 
 /*
@@ -197,8 +199,8 @@ static bool is_explained(const struct attempt *a, int err)
         return is_lack_of_room(a);
     case EIO:
         return may_reach_only_damage(a) || may_have_lost_lock(a) || is_ending(s);
-    case EROFS: /* writebehind.md: without its tree, a mount "fails new changes with `EROFS`" */
-        return s != NULL && s->has_lost_tree;
+    case EROFS:
+        return false;
     case ENOTCONN:
     case EINTR: /* failover.md: "The mount logs `tree-lost` and exits" */
         return is_ending(s) || (s != NULL && s->has_lost_tree);
@@ -291,11 +293,19 @@ void vet_event(const char *name, struct span details)
         (is_one_of(name, " reverted key-outdated ") && !faults_include(REVERTS_DISKS)) ||
         (strcmp(name, "damaged") == 0 && !faults_include(DAMAGES_DATA)))
         violate(DOCUMENTED_ERRORS, "the event %s is logged, which no fault explains", name);
-    if (s != NULL && is_one_of(name, " tree-lost tree-lock-lost ")) {
+    if (s != NULL && strcmp(name, "tree-lost") == 0) {
         REQUIRE(FAILOVER, may_have_lost_lease(s->seat, s->started_us),
                 "%s loses its tree, although nobody has revoked its lease", s->seat->machine->name);
         s->has_lost_tree = true;
     }
-    if (s != NULL && strcmp(name, "write-conflict") == 0)
-        history_note_setback(s, (struct file_ref){0});
+    if (strcmp(name, "write-conflict") != 0)
+        return;
+    REQUIRE(SAFE_TO_SHARE, s != NULL ? may_have_lapsed(s, 0) : may_any_have_lapsed(0),
+            "%s has a conflict, although nothing has kept a mount from flushing",
+            vt_process()->machine->name);
+    world.has_conflicts = true;
+    if (s != NULL) {
+        s->n_setbacks++;
+        history_note_upset(s);
+    }
 }

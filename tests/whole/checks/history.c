@@ -9,6 +9,7 @@
 #include "common/base/minmax.h"
 #include "tests/whole/checks/discards.h"
 #include "tests/whole/checks/errors.h"
+#include "tests/whole/checks/lapses.h"
 
 #define CHANGES_MAX 65536U
 #define MAGIC UINT32_C(0x5346564b)
@@ -117,8 +118,8 @@ static void confirm(struct change *c)
 /* outages.md, What the mount discards. writebehind.md, Lost data: that affects other files too. */
 static void show(struct change *c)
 {
-    if (c->n_setbacks != c->by->n_setbacks &&
-        (mode_is_write_behind(c->by->seat->mode) || discard_explains(c->by, c->file, -EIO)))
+    if (c->by->upset_us >= c->begun_us || (c->has_failed && c->n_setbacks != c->by->n_setbacks &&
+                                           discard_explains(c->by, c->file, -EIO)))
         return;
     c->shown_us = vt_now();
     list_insert(&c->by->unflushed, &c->link);
@@ -136,12 +137,18 @@ void change_keep(struct change *c, struct file_ref file)
 
 void change_acknowledge(struct change *c)
 {
-    if (c->by != NULL && mode_is_write_behind(c->by->seat->mode)) {
+    if (c->by == NULL || !mode_is_write_behind(c->by->seat->mode))
+        change_note_fsync(c);
+    else if (c->shown_us == VT_NEVER)
         show(c);
-    } else {
-        c->shown_us = vt_now();
-        confirm(c);
-    }
+}
+
+void change_note_fsync(struct change *c)
+{
+    if (c->by != NULL && c->by->upset_us >= c->begun_us)
+        return;
+    c->shown_us = vt_now();
+    confirm(c);
 }
 
 void history_note_flush(struct session *s, uint64_t begun_us)
@@ -156,22 +163,42 @@ void history_note_flush(struct session *s, uint64_t begun_us)
     }
 }
 
-void history_note_setback(struct session *s, struct file_ref file)
+/* file: NULL for all. */
+static void forget_unflushed(struct session *s, const struct file_ref *file)
 {
-    s->n_setbacks++;
-    s->seat->area->n_setbacks++;
     for (struct list *l = s->unflushed.next, *next; l != &s->unflushed; l = next) {
         struct change *c = container_of(l, struct change, link);
 
         next = l->next;
-        if (mode_is_write_behind(s->seat->mode) || may_be_one_file(c->file, file)) {
+        if (file == NULL || (c->has_failed && may_be_one_file(c->file, *file))) {
             list_remove(&c->link);
             c->shown_us = VT_NEVER;
         }
     }
 }
 
+void history_note_setback(struct session *s, struct file_ref file)
+{
+    s->n_setbacks++;
+    forget_unflushed(s, &file);
+}
+
+void history_note_upset(struct session *s)
+{
+    s->upset_us = vt_now();
+    world.has_conflicts = true;
+    forget_unflushed(s, NULL);
+}
+
 /* --- what a read must see, and what it proves --- */
+
+/* Returns from when all clients must see it. They recall what write-behind has deferred. */
+static uint64_t public_us(const struct change *c)
+{
+    if (c->has_failed || may_have_lapsed(c->by, c->begun_us))
+        return c->stored_us;
+    return min_u64(c->stored_us, c->shown_us);
+}
 
 static bool is_own(const struct view *v, const struct change *c)
 {
@@ -180,7 +207,7 @@ static bool is_own(const struct view *v, const struct change *c)
 
 static bool must_see(const struct view *v, const struct change *c)
 {
-    return c->stored_us < v->horizon_us || (is_own(v, c) && c->shown_us < v->begun_us);
+    return public_us(c) < v->horizon_us || (is_own(v, c) && c->shown_us < v->begun_us);
 }
 
 /* A mount shows its own changes before the cluster has them. */
@@ -205,18 +232,19 @@ struct change *register_begin(struct register_model *r, struct session *by, size
 
 static bool precedes(const struct change *a, const struct change *b)
 {
-    return a->stored_us < b->current_us ||
+    return public_us(a) < b->current_us ||
            (a->by != NULL && a->by == b->by && a->shown_us < b->begun_us);
 }
 
 /*
  * mount.md, Overwriting a file: it is published "after 10 s", or by `kvfs --sync`. limits.md, In a
- * container: "An unlock can publish another program's unfinished overwrite".
+ * container: "An unlock can publish another program's unfinished overwrite". Below a delegation,
+ * overwrites are not atomic, and with write-behind any barrier publishes them.
  */
 bool may_have_published(const struct session *s, uint64_t begun_us, uint64_t until_us)
 {
     return until_us > begun_us + 9 * VT_S || episode_touches(&s->sync, begun_us) ||
-           (s->seat->kernel.hides_callers && s->has_locked);
+           (s->seat->kernel.hides_callers && s->has_locked) || has_held_delegation(s, begun_us);
 }
 
 static bool may_be_split(const struct change *c)
@@ -228,7 +256,7 @@ static bool may_be_split(const struct change *c)
 /* mount.md, Overwriting a file: a stopped kvfs "publishes what has been written so far". */
 static bool may_be_cut_short(const struct change *c, const struct view *v)
 {
-    if (may_be_split(c) && c->stored_us >= v->horizon_us)
+    if (may_be_split(c) && public_us(c) >= v->horizon_us)
         return true;
     return c->by->has_got_signal && c->shown_us == VT_NEVER;
 }
@@ -312,7 +340,7 @@ static const struct change *find_racing(const struct register_model *r, const st
 {
     const struct change *c = r->is_overwritten && v->by != NULL ? r->newest : NULL;
 
-    while (c != NULL && (c->by == NULL || c->by == v->by || c->stored_us < v->horizon_us))
+    while (c != NULL && (c->by == NULL || c->by == v->by || public_us(c) < v->horizon_us))
         c = c->older;
     for (size_t at = 0, n; c != NULL && at < bytes.len; at += n)
         if ((n = match_any(r, v, bytes, at)) == 0)
@@ -385,7 +413,7 @@ static bool may_be_overtaken(const struct log_model *l, const struct change *own
 static bool may_have_moved(const struct log_model *l, const struct view *v)
 {
     for (const struct change *c = l->newest; v->n_pieces > 1 && c != NULL; c = c->older)
-        if (is_own(v, c) && c->stored_us >= v->begun_us &&
+        if (is_own(v, c) && public_us(c) >= v->begun_us &&
             (may_have_lacked_quorum(v->by->seat, c->begun_us) ||
              episode_touches(&world.full, c->begun_us) || (c->is_split && may_be_overtaken(l, c))))
             return true;
@@ -398,7 +426,7 @@ static bool may_end_with(const struct log_model *l, const struct view *v, struct
     bool meets_flush = false, is_start = false;
 
     for (const struct change *c = l->newest; c != NULL; c = c->older) {
-        meets_flush |= is_own(v, c) && c->stored_us >= v->begun_us;
+        meets_flush |= is_own(v, c) && public_us(c) >= v->begun_us;
         is_start |= is_start_of(rest, c);
     }
     return meets_flush && is_start;
@@ -420,7 +448,7 @@ void log_check(const struct log_model *l, const struct view *v, struct span byte
         if (c == NULL || c->n_check == n_check)
             violate(ATOMIC, "%s reads %s at offset %zu of %zu in %s", name_of(v->by),
                     c == NULL ? "no whole change" : "a change twice", at, bytes.len, v->key);
-        if (latest != NULL && c->stored_us < latest->begun_us)
+        if (latest != NULL && public_us(c) < latest->begun_us)
             violate(CONSISTENT, "%s reads change %u after the later change %u in %s",
                     name_of(v->by), c->id, latest->id, v->key);
         if (c->absent_us < v->begun_us)

@@ -51,14 +51,17 @@ bool may_have_published(const struct session *s, uint64_t begun_us, uint64_t unt
 
 /* Appends its bytes. */
 void change_encode(const struct change *c, struct buf *out);
-/* The call that stores it has succeeded. With write-behind, a barrier must still follow. */
+/* The call that stores it has succeeded. With write-behind, only a barrier makes it durable. */
 void change_acknowledge(struct change *c);
+void change_note_fsync(struct change *c);
 /* write() has taken it, but close() has failed, so its mount must keep it. */
 void change_keep(struct change *c, struct file_ref file);
 /* A barrier or an unmount that began at this time has succeeded. */
 void history_note_flush(struct session *s, uint64_t begun_us);
-/* The mount has lost unflushed changes of this file; with write-behind, perhaps of any. */
+/* The mount has lost unflushed changes of this file. */
 void history_note_setback(struct session *s, struct file_ref file);
+/* Write-behind has had a conflict, or lost deferred data. That may affect any file. */
+void history_note_upset(struct session *s);
 
 /* --- a register: each change replaces the last; {0} is one that was never written --- */
 

@@ -54,7 +54,7 @@ static struct lease *find_lease(struct span key)
     return l;
 }
 
-/* A write-behind mount has one lease for its tree, and another for its programs' locks. */
+/* A write-behind mount has a second lease, by which it bars those of 0.11.0. */
 static struct lease *add_lease(const struct session *holder, struct span key)
 {
     struct lease *added = malloc(sizeof(*added));

@@ -5,6 +5,7 @@
 #include "common/proto/key_class.h"
 #include "common/proto/message.h"
 #include "tests/whole/checks/identities.h"
+#include "tests/whole/checks/lapses.h"
 #include "tests/whole/checks/leases.h"
 #include "tests/whole/checks/reach.h"
 #include "tests/whole/checks/staging.h"
@@ -26,8 +27,10 @@ void __wrap_message_encode(struct buf *out, const struct message *m)
 {
     uint64_t previous_us = reach_sample();
 
-    if (previous_us != 0)
+    if (previous_us != 0) {
         leases_sample(previous_us);
+        lapses_sample(previous_us);
+    }
     if (m->kind == MSG_ACCEPT)
         note_proposal(m->key, &m->record);
     else if (m->kind == MSG_STAGE)

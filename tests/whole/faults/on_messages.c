@@ -23,6 +23,7 @@ static const struct target {
     {"PREPARE and ACCEPT", KIND(PREPARE) | KIND(ACCEPT)},
     {"PREPARE and TURN", KIND(PREPARE) | KIND(TURN)},
     {"READ and LIST", KIND(READ) | KIND(LIST)},
+    {"DELEGATE", KIND(DELEGATE)},
     {"blocks and cuts", KIND(STAGE) | KIND(FETCH) | KIND(RESUME) | KIND(VIEW)},
 };
 

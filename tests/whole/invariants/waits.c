@@ -6,9 +6,24 @@
 #include "tests/whole/report/tally.h"
 #include "tests/whole/workloads/program.h"
 
+/* A node without a record is not sent a tombstone that is old enough to be dropped. */
+static unsigned spared(const struct stored_key *k)
+{
+    unsigned nodes = 0;
+
+    if (k->awaited == NULL || is_live(k->awaited) || world.tombstone_age_s == 0 ||
+        vt_now() < k->awaited->proposed_us + world.tombstone_age_s * VT_S)
+        return 0;
+    for (unsigned node = 0; node < NODES_MAX; node++)
+        nodes |= k->copies[node].held == NULL ? NODE_BIT(node) : 0;
+    return nodes;
+}
+
 static unsigned lacking(const struct stored_key *k)
 {
-    return is_transient(k) ? 0 : owners_in(newest_layout(), k) & ~holders_of(k, k->awaited);
+    if (is_transient(k))
+        return 0;
+    return owners_in(newest_layout(), k) & ~holders_of(k, k->awaited) & ~spared(k);
 }
 
 void check_wait_for_repair(void)

@@ -8,6 +8,7 @@
 #include "fs/base/mountpoint.h"
 #include "tests/whole/checks/errors.h"
 #include "tests/whole/checks/history.h"
+#include "tests/whole/checks/lapses.h"
 #include "tests/whole/machines/launch.h"
 #include "tests/whole/report/trace.h"
 #include "tests/whole/sched/replaces.h"
@@ -161,6 +162,7 @@ void session_await_end(struct session *s)
     struct span said;
 
     (void)vt_await_end(p, VT_NEVER);
+    lapses_note_end(s);
     said = launch_output(p);
     trace(TRACE_CALLS, "%s ends with exit code %d %.*s", s->seat->machine->name, p->exit_code,
           (int)said.len, (const char *)said.data);

@@ -9,9 +9,10 @@
 
 static void describe_request(struct span bytes, struct buf *out)
 {
-    static const char *const kinds[] = {"",       "PREPARE", "ACCEPT", "READ",  "LIST",  "HELLO",
-                                        "DIGEST", "KEYS",    "DROP",   "STAGE", "FETCH", "HOLD",
-                                        "PAUSE",  "RESUME",  "VIEW",   "REAP",  "USAGE", "TURN"};
+    static const char *const kinds[] = {"",      "PREPARE", "ACCEPT", "READ",    "LIST",
+                                        "HELLO", "DIGEST",  "KEYS",   "DROP",    "STAGE",
+                                        "FETCH", "HOLD",    "PAUSE",  "RESUME",  "VIEW",
+                                        "REAP",  "USAGE",   "TURN",   "DELEGATE"};
     struct message m;
     size_t len;
 

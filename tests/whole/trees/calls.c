@@ -56,7 +56,7 @@ int end_call(struct tree *t, enum effect effect, int result)
     else
         result = program_vet(p, effect, result);
     review_locks(t);
-    if (defers_changes(p->session) && p->session->n_setbacks > 0)
+    if (p->session != NULL && p->session->upset_us != 0)
         t->state = TREE_DAMAGED;
     return t->state == TREE_DAMAGED || !is_serving(p->session) ? EXCUSED : result;
 }

@@ -61,7 +61,7 @@ void op_sync_mount(struct tree *t)
         return;
     }
     if (has_result(t, end_call(t, STORES, err), 0))
-        note_barrier(t, session_of(t));
+        note_sync(t, session_of(t));
     check_withheld(t);
 }
 

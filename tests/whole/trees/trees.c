@@ -17,6 +17,8 @@
 #define N_YOUNG_TREES 14U
 #define N_YOUNG_OPERATIONS 3U /* in each */
 #define BURST_MAX 24U
+#define SOLO_MAX 40U
+#define SOLO_CHANCE 150U
 #define N_CALM_OPERATIONS 240U        /* in a world, after its faults */
 #define FEED_LAG_MAX_US (700 * VT_MS) /* as that of the fault */
 
@@ -102,6 +104,8 @@ struct plot {
     unsigned n_actors; /* on mounts */
     unsigned weights[N_OPERATIONS], total_weight;
     unsigned family; /* of all its trees; 0: each draws one */
+    unsigned n_solo; /* operations that are left to the actor below, so that it gets delegations */
+    struct actor *soloist;
     bool is_taken;
 };
 
@@ -132,6 +136,12 @@ bool trees_note_discard(const struct session *s, const struct loss *loss)
             span_has_prefix(loss->key, span_str(key_of("%s/", t->dir.text).text)))
             is_explained |= model_note_discard(t, s, loss);
     return is_explained;
+}
+
+void trees_note_lapse(const struct session *s)
+{
+    for (struct tree *t = newest_tree; t != NULL; t = t->older)
+        model_note_lapse(t, s);
 }
 
 bool trees_have_orphan(const struct session *s)
@@ -310,13 +320,22 @@ static void operate(struct plot *plot)
     for (; ticket >= plot->weights[op - operations]; op++)
         ticket -= plot->weights[op - operations];
     a = &plot->actors[op->traits & BY_CLIENT ? ACTORS_MAX : draw_between(0, plot->n_actors - 1)];
+    if (plot->n_solo > 0 && (op->traits & BY_CLIENT))
+        return;
+    if (plot->n_solo > 0) {
+        plot->n_solo--;
+        a = plot->soloist;
+    } else if (defers_changes(a->program->session) && chance(SOLO_CHANCE)) {
+        plot->n_solo = (unsigned)draw_between(SOLO_MAX / 4, SOLO_MAX);
+        plot->soloist = a;
+    }
     if (is_cut_off(a) && chance(op->traits & CHANGES ? 850 : 500))
         return;
     plot->tree->rival = find_rival(plot, a);
     perform(plot->tree, a, op->run);
     tally_add(TOPIC_WORKLOAD, key_of("trees: %s", op->name).text, plot->tree->n_calls > n_calls);
     /* The next call after a change of names should rather overtake the change feed. */
-    if ((!(op->traits & CHANGES) || op->run == op_unlock) && chance(700))
+    if ((!(op->traits & CHANGES) || op->run == op_unlock) && chance(plot->n_solo > 0 ? 30 : 700))
         perform(plot->tree, &plot->actors[ACTORS_MAX], witness_flush);
 }
 
@@ -447,6 +466,7 @@ static void grow_young_tree(struct forest *f, struct plot *plot)
     struct tree *t;
 
     plant(f, plot);
+    plot->n_solo = 0;
     t = plot->tree;
     for (unsigned i = 0; i < 2 && t->state == TREE_ACTIVE; i++)
         perform(t, reader, i == 0 || chance(500) ? op_redirect : op_link);

@@ -9,5 +9,7 @@
 bool trees_note_discard(const struct session *s, const struct loss *loss);
 /* True if the mount has a writer of a file that another client has deleted or replaced. */
 bool trees_have_orphan(const struct session *s);
+/* Others may miss what the mount has deferred, see lapses.h. */
+void trees_note_lapse(const struct session *s);
 
 #endif

@@ -107,7 +107,6 @@ static void put_or_get(void *model, struct program *p)
         check_one(model, i, p);
 }
 
-/* writebehind.md: others see an overwrite "while it is being written". */
 const struct workload overwrites = {"overwrites",      AREA_SHARED, sizeof(struct files), set_up,
                                     overwrite_or_read, put_or_get,  .check = check};
 

@@ -1,4 +1,5 @@
 /* links.c - one log gains and loses hard links, while programs use it by any of its names. */
+#include "tests/whole/checks/lapses.h"
 #include "tests/whole/workloads/workload.h"
 
 #define NAMES_MAX 512U
@@ -47,11 +48,16 @@ static unsigned draw_present(const struct linked *l)
     return i;
 }
 
+static bool is_known(const struct linked *l, unsigned i, uint64_t horizon_us)
+{
+    return l->names[i].since_us <= horizon_us && !may_any_have_lapsed(l->names[i].since_us);
+}
+
 /* Another program may have begun to remove the name, or with nocto a cache may not have it yet. */
 static bool was_there(const struct linked *l, unsigned i, const struct program *p,
                       const struct view *v, int err)
 {
-    bool is_certain = l->names[i].state == NAME_PRESENT && l->names[i].since_us <= v->horizon_us;
+    bool is_certain = l->names[i].state == NAME_PRESENT && is_known(l, i, v->horizon_us);
 
     if (!is_certain &&
         (err == -ENOENT || (p->session != NULL && may_be_misled(p, name_of(l, i).text, err))))
@@ -69,7 +75,7 @@ static void add_name(struct linked *l, unsigned from, struct program *p, const s
 
 static void remove_name(struct linked *l, unsigned i, struct program *p, const struct view *v)
 {
-    bool is_certain = l->names[i].since_us <= v->horizon_us;
+    bool is_certain = is_known(l, i, v->horizon_us);
     int err;
 
     set_state(l, i, NAME_IN_DOUBT);
@@ -109,27 +115,31 @@ static void get(void *model, struct program *p)
 static void check_at_end(void *model, struct program *p)
 {
     struct linked *l = model;
-    struct file_info info, first;
+    struct file_info info, first = {0};
     struct buf names = {0};
     unsigned n_found = 0;
 
-    require_success(p, do_stat(p, name_of(l, draw_present(l)).text, &first));
+    if (world.has_conflicts)
+        return;
     require_success(p, do_list(p, l->site.dir.text, &names));
     for (unsigned i = 0; i < l->n_names; i++) {
         struct key key = name_of(l, i);
         bool is_listed = has_name(&names, key_of("name%u", i).text);
 
-        REQUIRE(DURABLE, l->names[i].state != (is_listed ? NAME_GONE : NAME_PRESENT), "%s is %s",
-                key.text, is_listed ? "back" : "lost");
+        REQUIRE(DURABLE,
+                l->names[i].state != (is_listed ? NAME_GONE : NAME_PRESENT) ||
+                    !is_known(l, i, vt_now()),
+                "%s is %s", key.text, is_listed ? "back" : "lost");
         if (!is_listed)
             continue;
-        n_found++;
         require_success(p, do_stat(p, key.text, &info));
+        if (n_found++ == 0)
+            first = info;
         REQUIRE(ATOMIC, info.ino == first.ino, "%s is another file", key.text);
         require_success(p, read_log(p, key.text, &l->log));
     }
-    REQUIRE(ATOMIC, first.n_links == n_found, "the file in %s has %u names, but counts %u",
-            l->site.dir.text, n_found, first.n_links);
+    REQUIRE(ATOMIC, n_found > 0 && first.n_links == n_found,
+            "the file in %s has %u names, but counts %u", l->site.dir.text, n_found, first.n_links);
     buf_fini(&names);
 }
 

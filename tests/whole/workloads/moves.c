@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "tests/whole/checks/lapses.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/workloads/workload.h"
 
@@ -21,11 +22,9 @@ struct moving {
     bool is_directory;
     struct log_model log;
     unsigned n_names;
-    unsigned latest_left; /* the old name of the rename that has returned last */
-    unsigned first;       /* it has had this name, so it can have no earlier one */
-    /* Write-behind may lose renames, so that holds only for this session. NULL: for all. */
-    const struct session *first_for;
-    const struct session *renamers[NAMES_MAX]; /* who has moved it away from each name */
+    unsigned latest_left;        /* the old name of the rename that has returned last */
+    unsigned first;              /* it has had this name, so it can have no earlier one */
+    uint64_t left_us[NAMES_MAX]; /* when a successful rename of each name began; or 0 */
 };
 
 /* Names alternate between two directories, though not regularly. */
@@ -52,21 +51,13 @@ static void set_up(struct moving *m, struct program *p)
     require_success(p, create_file(p, log_at(m, 0).text, 0, span_of(NULL, 0)));
 }
 
-static bool is_write_behind(const struct moving *m)
-{
-    return mode_is_write_behind(m->site.area->mode);
-}
-
-/* writebehind.md, Conflicts: "The order of the changes is no longer guaranteed". */
-static bool may_have_conflict(const struct moving *m)
-{
-    return is_write_behind(m) && m->site.area->n_setbacks > 0;
-}
-
-/* caching.md, nocto: absent names are cached. failover.md: a former holder reads "old data". */
+/*
+ * caching.md, nocto: absent names are cached. failover.md: a former holder reads "old data".
+ * writebehind.md, Conflicts: "The order of the changes is no longer guaranteed".
+ */
 static bool sees_all(const struct moving *m, const struct program *p)
 {
-    return p->session->seat->mode != MODE_NOCTO && !may_have_conflict(m) &&
+    return p->session->seat->mode != MODE_NOCTO && !world.has_conflicts &&
            (m->site.area->kind == AREA_SHARED || m->site.area->latest == p->session);
 }
 
@@ -92,7 +83,8 @@ static bool may_be_refused(const struct moving *m, unsigned i, const struct prog
  */
 static int find(struct moving *m, struct program *p)
 {
-    unsigned i = m->first_for == NULL || m->first_for == p->session ? m->first : 0;
+    unsigned i = may_any_have_lapsed(0) ? 0 : m->first; /* renames may be lost */
+    uint64_t begun_us = vt_now();
     bool is_complete = true;
 
     for (; i < m->n_names; i++) {
@@ -107,14 +99,11 @@ static int find(struct moving *m, struct program *p)
         if (m->is_directory)
             p->visited_us = d.opened_us;
         (void)succeeded(p, do_close(&d));
-        if (is_write_behind(m) || i > m->first) {
-            m->first = i;
-            m->first_for = is_write_behind(m) ? p->session : NULL;
-        }
+        m->first = (unsigned)max_u64(m->first, i);
         return (int)i;
     }
-    REQUIRE(ATOMIC, !is_complete || !sees_all(m, p), "the item in %s has no name",
-            m->site.dir.text);
+    REQUIRE(ATOMIC, !is_complete || !sees_all(m, p) || may_any_have_lapsed(begun_us),
+            "the item in %s has no name", m->site.dir.text);
     return -1;
 }
 
@@ -135,10 +124,9 @@ static void move(struct moving *m, unsigned from, struct program *p)
                                   chance(300) ? RENAME_NOREPLACE : 0)))
         return;
     /* writebehind.md: "A crash loses the latest changes", so the next mount may repeat one. */
-    REQUIRE(ATOMIC,
-            m->renamers[from] == NULL || (is_write_behind(m) && m->renamers[from] != p->session),
+    REQUIRE(ATOMIC, m->left_us[from] == 0 || may_any_have_lapsed(m->left_us[from]),
             "two renames of %s succeed", name_of(m, from).text);
-    m->renamers[from] = p->session;
+    m->left_us[from] = p->named_us;
     m->latest_left = from;
 }
 
@@ -158,7 +146,7 @@ static void list(struct moving *m, unsigned at, struct program *p)
     struct buf names = {0};
 
     if (is_still_there(m, at, p, do_list(p, key_of("%s/", name_of(m, at).text).text, &names)))
-        for (unsigned i = 0; i < N_SIBLINGS && !may_have_conflict(m); i++)
+        for (unsigned i = 0; i < N_SIBLINGS && !world.has_conflicts; i++)
             REQUIRE(ATOMIC, has_name(&names, key_of("file%u", i).text),
                     "a listing of %s lacks file%u", name_of(m, at).text, i);
     buf_fini(&names);
@@ -203,10 +191,10 @@ static void use_old_name(void *model, struct program *p)
     struct net_response r;
     int err;
 
-    if (m->renamers[i] == NULL)
+    if (m->left_us[i] == 0 || may_any_have_lapsed(m->left_us[i]))
         return;
     err = do_http(p, use->call, &r);
-    if (err != -ENOENT && succeeded(p, err))
+    if (err != -ENOENT && succeeded(p, err) && !may_any_have_lapsed(m->left_us[i]))
         REQUIRE(ATOMIC,
                 use->response != NULL &&
                     memmem(r.body.data, r.body.len, use->response, strlen(use->response)) != NULL,
@@ -229,7 +217,7 @@ static void check_at_end(void *model, struct program *p)
         }
     }
     buf_fini(&names);
-    if (may_have_conflict(m))
+    if (world.has_conflicts)
         return;
     REQUIRE(ATOMIC, n_found == 1, "the item in %s has %u names", m->site.dir.text, n_found);
     require_success(p, read_log(p, log_at(m, at).text, &m->log));

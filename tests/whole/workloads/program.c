@@ -120,7 +120,7 @@ struct view view_begin(const struct program *p, const char *key)
                              p->copy->begun_us,
                              p->copy->ended_us,
                              .guarantee = p->copy->guarantee};
-    if (s != NULL && (s->seat->mode == MODE_NOCTO || mode_is_write_behind(s->seat->mode)))
+    if (s != NULL && s->seat->mode == MODE_NOCTO)
         v.horizon_us = max_u64(s->started_us, vt_now() - NOCTO_LAG_US);
     if (world.phase > PHASE_FAULTS)
         v.guarantee = DURABLE;
@@ -321,15 +321,14 @@ int write_change(struct descriptor *d, const struct change *c, bool may_split)
 
 int close_with_change(struct descriptor *d, struct change *c, int err)
 {
-    bool is_deferred = mode_is_write_behind(d->program->session->seat->mode);
+    /* writebehind.md, Conflicts: a descriptor continues in the copy. */
+    bool is_in_place = d->program->session->upset_us < d->opened_us;
     int closed;
 
-    if (err == 0 && is_deferred)
-        change_acknowledge(c);
-    if (err == 0 && chance(300) && succeeded(d->program, err = do_fsync(d)) && !is_deferred)
-        change_acknowledge(c);
+    if (err == 0 && chance(300) && succeeded(d->program, err = do_fsync(d)) && is_in_place)
+        change_note_fsync(c);
     closed = do_close_and_release(d);
-    if (succeeded(d->program, closed) && err == 0 && !is_deferred)
+    if (succeeded(d->program, closed) && err == 0 && is_in_place)
         change_acknowledge(c);
     return err < 0 ? err : closed;
 }

@@ -1,12 +1,14 @@
 /* races.c - on each beat, programs race to take one new name, in one of several ways. */
 #include <stdio.h>
 
+#include "tests/whole/checks/lapses.h"
 #include "tests/whole/workloads/workload.h"
 
 #define ROUNDS_MAX 1024U
 
 struct round {
     unsigned n_begun, n_won, n_lost;
+    uint64_t begun_us;
 };
 
 struct contest {
@@ -64,7 +66,8 @@ static void step(void *model, struct program *p)
 
     if (is_directory && p->session == NULL)
         return;
-    r->n_begun++;
+    if (r->n_begun++ == 0)
+        r->begun_us = vt_now();
     if (p->session == NULL)
         err = take_by_put(p, key.text);
     else if (is_directory)
@@ -75,8 +78,8 @@ static void step(void *model, struct program *p)
         r->n_lost++;
     else
         r->n_won += succeeded(p, err);
-    REQUIRE(ATOMIC, r->n_won <= 1 && r->n_lost < r->n_begun, "%u of %u programs have taken %s",
-            r->n_won, r->n_begun, key.text);
+    REQUIRE(ATOMIC, (r->n_won <= 1 || may_any_have_lapsed(r->begun_us)) && r->n_lost < r->n_begun,
+            "%u of %u programs have taken %s", r->n_won, r->n_begun, key.text);
 }
 
 static void check_at_end(void *model, struct program *p)
@@ -86,7 +89,8 @@ static void check_at_end(void *model, struct program *p)
 
     require_success(p, do_list(p, c->site.dir.text, &names));
     for (unsigned i = 0; i < ROUNDS_MAX; i++)
-        if (c->rounds[i].n_won + c->rounds[i].n_lost > 0)
+        if (c->rounds[i].n_won + c->rounds[i].n_lost > 0 &&
+            !may_any_have_lapsed(c->rounds[i].begun_us))
             REQUIRE(DURABLE, has_name(&names, key_of("round%u%s", i, i % 3 == 0 ? "/" : "").text),
                     "%s is lost", name_of(c, i).text);
     buf_fini(&names);

@@ -4,7 +4,7 @@
 
 #include "tests/whole/workloads/program.h"
 
-#define ANY_AREA (AREA_SHARED | AREA_PRIVATE | AREA_EXCLUSIVE)
+#define ANY_AREA (AREA_SHARED | AREA_EXCLUSIVE)
 
 /* An area has a directory for each of its workloads, and a model that begins with this. */
 struct site {
