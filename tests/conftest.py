@@ -45,6 +45,12 @@ def cluster(make_cluster):
 
 
 @pytest.fixture
+def no_quiet_time(monkeypatch):
+    """Nodes that start later delegate a directory even if another client has just used it."""
+    monkeypatch.setenv("KVFS_NO_QUIET_TIME", "1")
+
+
+@pytest.fixture
 def make_mount(request):
     """make_mount(*options) mounts the cluster on a new directory."""
     def make(*options):

@@ -16,6 +16,7 @@ from features.backups import files_of, tar_of
 from features.offsite import keys_of, stored
 from features.quotas import set_quota, use
 from features.trees import asking, described, fill, refusal
+from features.writebehind import hold
 from kvctl import KVCTL, kvctl, run
 from kvtest import soon, wait_until
 
@@ -269,13 +270,22 @@ def test_a_minority_may_be_down(cluster):
     assert stored(cluster) == {"dst/a": b"a", "dst/sub/b": b"b" * 100_000}
 
 
-@pytest.mark.parametrize("option, kind", [("exclusive", "an exclusive"), ("writebehind", "a write-behind")])
-def test_a_held_tree_is_not_changed(cluster, make_mount, option, kind):
+def test_copy_and_remove_include_what_a_write_behind_mount_has_closed(no_quiet_time, cluster, make_mount):
+    mount = make_mount("writebehind", "writeback=600")
+    (hold(mount, "top/held") / "a").write_bytes(b"a")
+    kvctl(cluster, "copy", "top/held", "top/beside")
+    (hold(mount, "top/held") / "b").write_bytes(b"b")
+    kvctl(cluster, "remove", "top/held", "--yes")
+    assert mount.stop() == 0
+    assert {name: data for name, data in stored(cluster, "top/").items() if data} == {"beside/a": b"a"}
+
+
+def test_a_held_tree_is_not_changed(cluster, make_mount):
     load(cluster, "top", {"held/in/a": b"a", "free/a": b"a"})
-    holder = make_mount(option, "subdir=top/held")
+    holder = make_mount("exclusive", "subdir=top/held")
     for args in (["remove", "top", "--yes"], ["remove", "top/held", "--yes"], ["remove", "top/held/in", "--yes"],
                  ["copy", "top/free", "top/held/new"]):
-        assert f"{kind} mount" in refusal(cluster, *args), args
+        assert "an exclusive mount" in refusal(cluster, *args), args
     assert "not stored yet" in refusal(cluster, "copy", "top/held", "top/beside", code=5)
     kvctl(cluster, "remove", "top/free", "--yes")
     assert stored(cluster, "top/") == {"held/in/a": b"a", "beside/in/a": b"a"}

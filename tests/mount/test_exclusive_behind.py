@@ -8,29 +8,40 @@ import pytest
 
 from failures import restarts
 from kvctl import kvctl
-from kvtest import Threads, following, is_mounted, wait_until
+from kvtest import Threads, is_mounted, wait_until
 from failures.outages import error_of, opened, outage, proceed, program
 from features.quotas import set_quota
-from features.standby import LIMIT_S, refusal, stand_by
+from features.standby import LIMIT_S, stand_by
 from clusters.tokens import TokenCluster
-from features.writebehind import barrier, contents, unstored
+from features.writebehind import barrier, contents, hold, peek, unstored
 
+pytestmark = pytest.mark.usefixtures("no_quiet_time")
 LEASE_S = 5
-PLAIN = "hard", f"lock_lease={LEASE_S}"
+PLAIN = "hard", "subdir=top", f"lock_lease={LEASE_S}"
 BEHIND = *PLAIN, "writebehind", "writeback=600"
 
 
 @pytest.fixture
+def cluster(cluster):
+    cluster.http("PUT", "/kv/top/", b"")
+    return cluster
+
+
+def holding(mount):
+    hold(mount)
+    return mount
+
+
+@pytest.fixture
 def holder(make_mount):
-    """A mount keeps changes back only while its change feed is live."""
-    return following(make_mount("exclusive", *BEHIND))
+    return holding(make_mount("exclusive", *BEHIND))
 
 
 @pytest.fixture
 def cached(cluster, make_mount):
     """A directory that the holder knows to be empty, without having sealed any name in it."""
-    cluster.http("PUT", "/kv/d/", b"")
-    directory = following(make_mount("exclusive", *BEHIND)).path / "d"
+    cluster.http("PUT", "/kv/top/d/", b"")
+    directory = hold(make_mount("exclusive", *BEHIND)) / "d"
     assert os.listdir(directory) == []
     return directory
 
@@ -47,14 +58,14 @@ def test_the_loser_discards_its_batches_and_ends(cluster, holder, stack, options
         proceed(syncer)
         new.wait_mounted(LIMIT_S)
     assert holder.wait_ended(LIMIT_S) == 32 and syncer.wait(LIMIT_S) != 0
-    assert "tree-lost" in holder.log() and "not_stored key=unflushed" in holder.log()
+    assert "tree-lost" in holder.log() and "not_stored key=top/unflushed" in holder.log()
     assert contents(new.path) == {"confirmed": b"old", "link": b"old"}
-    assert cluster.http("GET", "/kv/unflushed").status == 404
+    assert cluster.http("GET", "/kv/top/unflushed").status == 404
     assert len(new.locks()["write_behind"]) == ("writebehind" in options)
 
 
 def test_an_unmount_flushes_and_hands_over_without_waiting_for_a_lease(cluster, make_mount):
-    old = following(make_mount("exclusive", *BEHIND, "lock_lease=3600"))
+    old = holding(make_mount("exclusive", *BEHIND, "lock_lease=3600"))
     new = stand_by(cluster, "standby", BEHIND)
     (old.path / "f").write_text("kept")
     assert unstored(old)["n_keys"] > 0 and old.stop() == 0
@@ -62,58 +73,45 @@ def test_an_unmount_flushes_and_hands_over_without_waiting_for_a_lease(cluster, 
     assert contents(new.path) == {"f": b"kept"}
 
 
-def test_losing_the_tree_lock_alone_ends_the_mount(cluster, holder, make_mount):
-    assert "has a write-behind mount of /" in refusal(cluster, "writebehind")[1]
-    (holder.path / "unflushed").touch()
-    with holder.frozen():
-        make_mount("writebehind")
-    assert holder.wait_ended(LIMIT_S) == 32
-    assert cluster.http("GET", "/kv/unflushed").status == 404
-
-
-def test_mounts_with_one_option_each_may_overlap_and_say_so(cluster, make_mount):
-    cluster.http("PUT", "/kv/a/", b"")
-    behind = make_mount("writebehind", "subdir=a")
-    assert "has a write-behind mount below /" in refusal(cluster, "exclusive,writebehind")[1]
-    exclusive = make_mount("exclusive")
-    assert "tree-shared with=writebehind" in exclusive.log() and "waiting-for-tree" not in exclusive.log()
-    for mount, place in (behind, {"subdir": "/a/"}), (exclusive, {"below": "/"}):
-        locks = mount.locks()
-        assert [tree["pid"] for tree in locks["trees"]] == [exclusive.status()["pid"]]
-        assert locks["write_behind"] == [{**place, "host": os.uname().nodename, "pid": behind.status()["pid"]}]
-    behind.wait_logged("tree-shared with=exclusive")
-    assert exclusive.log().count("tree-shared") == 1
-    behind.stop()
-    assert "tree-shared with=exclusive" in make_mount("writebehind").log()
+def test_mounts_with_one_option_each_may_overlap(make_mount):
+    behind, exclusive = make_mount("writebehind", "subdir=top"), make_mount("exclusive")
+    (hold(behind) / "f").write_text("closed")
+    assert (exclusive.path / "top/f").read_text() == "closed"
+    for mount in behind, exclusive:
+        assert [tree["pid"] for tree in mount.locks()["trees"]] == [exclusive.status()["pid"]]
+        assert "tree-shared" not in mount.log()
 
 
 @pytest.mark.parametrize("key", ["f", "f/"], ids=["file", "directory"])
 def test_a_late_creation_gives_way_and_is_kept(cluster, cached, key):
     (cached / "f").write_text("mine")
-    cluster.http("PUT", f"/kv/d/{key}", b"late" if key == "f" else b"")
+    with cluster.mounts[0].frozen():
+        cluster.http("PUT", f"/kv/top/d/{key}", b"late" if key == "f" else b"")
     barrier(cached)
-    assert (cached / "f").read_bytes() == cluster.http("GET", "/kv/d/f").body == b"mine"
+    assert (cached / "f").read_bytes() == cluster.http("GET", "/kv/top/d/f").body == b"mine"
     copy, = cached.glob("f.conflict-*")
     assert copy.read_text() == "late" if key == "f" else copy.is_dir()
-    assert [conflict["key"] for conflict in unstored(cluster.mounts[0])["conflicts"]] == [f"d/{key}"]
+    assert [conflict["key"] for conflict in unstored(cluster.mounts[0])["conflicts"]] == [f"top/d/{key}"]
 
 
-def test_a_late_mkdir_does_not_open_a_private_directory(cached, make_mount):
-    (cached / "private").mkdir(0o700)
-    (make_mount().path / "d/private").mkdir(0o755)
+def test_a_late_mkdir_does_not_open_a_private_directory(cluster, cached, make_mount):
+    other = make_mount()
+    (hold(cluster.mounts[0]) / "d/private").mkdir(0o700)
+    with cluster.mounts[0].frozen():
+        (other.path / "top/d/private").mkdir(0o755)
     barrier(cached)
-    assert (make_mount().path / "d/private").stat().st_mode & 0o777 == 0o700
+    assert (make_mount().path / "top/d/private").stat().st_mode & 0o777 == 0o700
 
 
 def test_an_outage_causes_no_failover(cluster, holder):
     """The batch waits for a renewal of the lease, so that must not wait for the batch."""
     standby = stand_by(cluster, "standby", BEHIND)
-    (holder.path / "f").write_text("waited")
+    (hold(holder) / "f").write_text("waited")
     with outage(cluster):
         syncer = Threads(1, lambda _: barrier(holder.path))
         time.sleep(1.5 * LEASE_S)
     syncer.join()
-    assert cluster.http("GET", "/kv/f").body == b"waited" and not is_mounted(standby.path)
+    assert peek(cluster, "top/f") == b"waited" and not is_mounted(standby.path)
 
 
 def test_a_reload_hands_over_both_leases(cluster, make_mount, stack):
@@ -121,9 +119,9 @@ def test_a_reload_hands_over_both_leases(cluster, make_mount, stack):
     standby = stand_by(cluster, "standby", BEHIND)
     fcntl.flock(opened(stack, mount.path / "lock", "wb"), fcntl.LOCK_SH)
     for name in "abc":
-        (mount.path / name).write_text(name)
+        (hold(mount) / name).write_text(name)
         restarts.reload(mount)
-        assert cluster.http("GET", f"/kv/{name}").body == name.encode()
+        assert peek(cluster, f"top/{name}") == name.encode()
     (mount.path / "d").touch()
     assert not is_mounted(standby.path) and mount.stop() == 0
     standby.wait_mounted(LIMIT_S)
@@ -150,8 +148,8 @@ def test_a_prefix_token_suffices_for_a_takeover(make_cluster):
     cluster.start()
     cluster.call("admin", "PUT", "/kv/a/b/", b"")
     cluster.create("team", "--prefix", "a/b/")
-    options = ["subdir=a/b", f"token_file={cluster.file('team')}", *BEHIND]
-    old = following(cluster.mount("old", ["exclusive", *options]))
+    options = [*BEHIND, "subdir=a/b", f"token_file={cluster.file('team')}"]
+    old = holding(cluster.mount("old", ["exclusive", *options]))
     new = stand_by(cluster, "new", options)
     for name in "fg":
         (old.path / name).write_text(name)

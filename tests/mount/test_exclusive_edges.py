@@ -11,7 +11,7 @@ from kvtest import soon
 from failures.outages import error_of, opened
 from features.standby import LIMIT_S, stand_by
 from clusters.tokens import TokenCluster
-from features.writebehind import barrier, contents
+from features.writebehind import barrier, contents, workplace
 
 LEASE_S = 5
 either_mode = pytest.mark.parametrize("mode", [(), ("writebehind",)], ids=["plain", "writebehind"])
@@ -37,7 +37,7 @@ def listed(cluster, *words):
 @pytest.mark.parametrize("moved", ["a", "a/d"])
 def test_descriptors_do_not_follow_files_into_another_tree(outside, make_mount, stack, mode, moved):
     holder = make_mount("exclusive", "subdir=a", *mode)
-    file = opened(stack, holder.path / "d/f")
+    file = opened(stack, workplace(holder) / "d/f")
     stack.callback(os.close, directory := os.open(holder.path / "d", os.O_RDONLY))
     (outside / moved).rename(outside / "b")
     before = contents(outside / "b")
@@ -55,7 +55,7 @@ def test_descriptors_do_not_follow_files_into_another_tree(outside, make_mount, 
 def test_a_file_in_two_trees_has_one_writer(outside, make_mount, mode):
     (outside / "b").mkdir()
     os.link(outside / "a/d/f", outside / "b/f")
-    a, b = (make_mount("exclusive", f"subdir={tree}", *mode).path for tree in "ab")
+    a, b = (workplace(make_mount("exclusive", f"subdir={tree}", *mode)) for tree in "ab")
     with open(a / "d/f", "ab", 0) as file:
         assert error_of(file.write, b"refused") == errno.ESTALE
     (b / "f").write_text("by b")

@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 
+from features.writebehind import workplace
 from kvtest import Claims, Cluster, eq, soon, wait_feed
 from ports import free_ports
 
@@ -58,6 +59,7 @@ with Claims() as t, Cluster(base_port=BASE, store="memory") as c:
         with t.claim(f"an overwrite removes it, and an append does not: {' '.join(options) or 'default'}"):
             times = {name: put(f"{top}/{name}", 100000) for name in ("appended", "emptied", "large", "small")}
             with c.mount(top, [f"subdir={top}", *options]) as mount:
+                workplace(mount)
                 for name, mode, size in ("appended", "ab", 3), ("large", "wb", 3 << 20), ("small", "wb", 3):
                     with open(mount.path / name, mode) as f:
                         f.write(b"x" * size)

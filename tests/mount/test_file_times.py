@@ -11,6 +11,7 @@ from clusters.clocks import WallClocks
 from clusters.elastic import replicated
 from clusters.s3 import OpenS3
 from host.files import times
+from features.writebehind import workplace
 from kvtest import Mount, need_fuse, wait_until
 
 HOUR = 3600
@@ -62,10 +63,12 @@ def test_a_database_update_from_a_slow_clock_advances_the_ctime(mount, skewed):
 @pytest.mark.parametrize("options", [[], ["exclusive"], ["writebehind"], WITHOUT_FEED], ids=str)
 @pytest.mark.parametrize("skew", [0, -HOUR])
 @pytest.mark.parametrize("dirty", [False, True])
-def test_each_change_advances_the_ctime_and_a_flush_keeps_it(mount, skewed, options, skew, dirty):
-    (mount.path / "f").write_text("old contents")
-    (mount.path / "other").touch()
-    here = skewed(skew, "writeback=60", *options)
+@pytest.mark.usefixtures("no_quiet_time")
+def test_each_change_advances_the_ctime_and_a_flush_keeps_it(cluster, mount, skewed, options, skew, dirty):
+    there = workplace(mount, "d")
+    (there / "f").write_text("old contents")
+    (there / "other").touch()
+    here = skewed(skew, "writeback=60", *options) / "d"
     with open(here / "f", "r+b", 0) as f, open(here / "f", "ab", 0) as log:
         fd = f.fileno()
         for what, name, change in [
@@ -87,6 +90,7 @@ def test_each_change_advances_the_ctime_and_a_flush_keeps_it(mount, skewed, opti
             ("unlink", "g", lambda: os.unlink(here / "j")),
             ("rename over a link", "g", lambda: os.rename(here / "other", here / "h")),
         ]:
+            workplace(cluster.mounts[-1], "d")
             for offset in range(3 * dirty):
                 os.pwrite(fd, b"x", offset)
             before = times(fd)
@@ -94,7 +98,7 @@ def test_each_change_advances_the_ctime_and_a_flush_keeps_it(mount, skewed, opti
             shown = times(fd)
             assert shown[1] > before[1], what
             os.fsync(fd)
-            assert times(fd) == stored_times(mount.path / name) == shown, what
+            assert times(fd) == stored_times(there / name) == shown, what
 
 
 @pytest.mark.parametrize("replaces", [False, True])
@@ -110,18 +114,6 @@ def test_losing_a_name_advances_the_ctime_of_unflushed_writes_from_a_fast_clock(
         else:
             os.unlink(here / "g")
         assert times(f.fileno())[1] > before[1]
-
-
-def test_a_merge_of_write_behind_gets_a_ctime_that_neither_side_has_seen(mount, skewed):
-    (mount.path / "f").write_text("old\n")
-    here = skewed(-HOUR, "writebehind", "writeback=60")
-    with open(here / "f", "a") as f:
-        f.write("ours\n")
-    (mount.path / "f").chmod(0o600)
-    theirs = stored_times(mount.path / "f")[1]
-    subprocess.run(["sync", here], check=True)
-    assert (mount.path / "f").read_text() == "old\nours\n"
-    assert stored_times(mount.path / "f")[1] > theirs
 
 
 @pytest.mark.parametrize("lead", [0.5, HOUR])

@@ -12,7 +12,8 @@ import pytest
 
 import platforms
 from clusters.keys import get
-from kvtest import KVFS, Mount, not_on, soon, wait_feed, wait_until
+from features.writebehind import hold
+from kvtest import KVFS, Mount, not_on, soon, wait_until
 from failures.outages import await_calls, error_of, opened, outage, proceed, program
 from failures.tripwire import Tripwire
 from features.quotas import set_quota
@@ -259,10 +260,10 @@ def test_after_a_revocation_a_guarded_file_fails_until_the_unlock(make_mount, st
 
 def test_with_write_behind_a_lost_lock_fails_only_its_own_file(make_mount, stack):
     m, n = make_mount(TIMEOUT, LEASE, "writebehind", "writeback=600"), make_mount()
-    locked = opened(stack, m.path / "locked", "wb")
+    locked = opened(stack, hold(m, "d") / "locked", "wb")
     fcntl.flock(locked, fcntl.LOCK_EX)
     locked.write(b"lost")
-    with m.frozen(), open(n.path / "locked") as theirs:
+    with m.frozen(), open(n.path / "d/locked") as theirs:
         fcntl.flock(theirs, fcntl.LOCK_EX)
     m.wait_alive(1, 2, 3)
     assert error_of(os.fsync, locked) == errno.EIO
@@ -281,11 +282,10 @@ def test_sigterm_stores_mapped_pages(cluster, mount, stack):
 
 def test_a_hard_mount_stores_what_is_left_after_its_unmount(cluster, make_mount):
     m = make_mount("hard", "writebehind", TIMEOUT, "writeback=600")
-    wait_feed(m.path, cluster.n)
-    (m.path / "f").write_text("kept")
+    (hold(m, "d") / "f").write_text("kept")
     with outage(cluster):
         subprocess.run(["fusermount3", "-u", m.path], check=True)
         with pytest.raises(subprocess.TimeoutExpired):
             m.proc.wait(4)  # any other mount gives up after two timeouts
     assert m.proc.wait(LIMIT_S) == 0
-    assert get(cluster, "f") == b"kept"
+    assert get(cluster, "d/f") == b"kept"

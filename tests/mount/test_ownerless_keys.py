@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from host.users import ALICE, BOB
+from features.writebehind import workplace
 from kvtest import unavailable_on_host
 
 pytestmark = pytest.mark.root
@@ -18,6 +19,7 @@ def owners_after(cluster, make_mount, script, mode="rw"):
     for key in KEYS:
         cluster.http("PUT", f"/kv/{key}", b"x")
     with make_mount(f"uid={ALICE}", "allow_other", mode) as first:
+        workplace(first, "in")
         subprocess.run(["sh", "-ec", script], cwd=first.path, check=True)
     top = make_mount(f"uid={BOB}", "allow_other").path
     return sorted(str(path.relative_to(top)) for path in top.rglob("*") if path.lstat().st_uid == ALICE), top

@@ -7,6 +7,7 @@ import pytest
 from failures.outages import error_of, opened, outage
 from failures.restarts import crash, reload
 from host.files import contents, fails
+from features.writebehind import workplace
 from kvtest import eq, soon
 
 
@@ -114,14 +115,14 @@ def test_a_new_descriptor_never_reads_what_was_overwritten_before_its_open(make_
 
 
 @pytest.mark.parametrize("options", [(), ("writebehind",), ("restart",)], ids=" ".join)
-def test_each_reader_keeps_its_own_version(cluster, make_mount, stack, options):
+def test_each_reader_keeps_its_own_version(no_quiet_time, cluster, make_mount, stack, options):
     mount = make_mount(*options)
     versions, readers = [os.urandom(size) for size in (70000, 100, 200000)], []
     for data in versions:
-        cluster.http("PUT", "/kv/f", data)
-        soon((mount.path / "f").read_bytes, data)
-        readers.append(opened(stack, mount.path / "f", "rb"))
-    writer = opened(stack, mount.path / "f")
+        cluster.http("PUT", "/kv/d/f", data)
+        soon((mount.path / "d/f").read_bytes, data)
+        readers.append(opened(stack, mount.path / "d/f", "rb"))
+    writer = opened(stack, workplace(mount, "d") / "f")
     writer.write(b"w")
     versions[-1] = b"w" + versions[-1][1:]
     for _ in range(2 if "restart" in options else 0):
@@ -130,7 +131,7 @@ def test_each_reader_keeps_its_own_version(cluster, make_mount, stack, options):
         os.posix_fadvise(reader.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         eq(os.pread(reader.fileno(), 1 << 20, 0), data)
     os.fsync(writer)
-    eq(cluster.http("GET", "/kv/f").body, versions[-1])
+    eq(cluster.http("GET", "/kv/d/f").body, versions[-1])
 
 
 def test_after_a_crash_an_old_reader_never_gets_the_new_contents(cluster, make_mount, stack):

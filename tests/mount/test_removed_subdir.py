@@ -10,10 +10,12 @@ import pytest
 from failures import restarts
 from features.late_feed import late_mount
 from features.offsite import keys_of
+from features.writebehind import workplace
 from kvtest import KVFS, is_frozen, soon, wait_feed
 from failures.outages import opened
 from host.users import failure
 
+pytestmark = pytest.mark.usefixtures("no_quiet_time")
 PREFIX = "volumes/app/"
 OPTIONS = "subdir=volumes/app", "timeout=30"
 REMOVALS = {"rm": lambda cluster, volume: shutil.rmtree(volume),
@@ -58,7 +60,7 @@ def assert_creates_nothing(mount):
     ("writebehind", "http"), ("exclusive", "rm"), ("exclusive", "mv"), ("exclusive,writebehind", "rm")])
 def test_the_directory_stays_removed_and_its_successor_untouched(cluster, volume, make_mount, mode, removal):
     mount = make_mount(*OPTIONS, mode)
-    assert sorted(os.listdir(mount.path)) == ["dir", "file"]
+    assert sorted(os.listdir(workplace(mount))) == ["dir", "file"]
     REMOVALS[removal](cluster, volume)
     await_removal(mount)
     assert_creates_nothing(mount)
@@ -84,7 +86,7 @@ def test_a_call_finds_out_before_the_feed_does(cluster, volume, stack):
 def test_unflushed_changes_are_dropped_and_reported(cluster, whole, make_mount, stack, mode):
     (volume := whole / "volumes/app").mkdir(parents=True)
     mount = make_mount(*OPTIONS, mode, "writeback=3600")
-    wait_feed(mount.path, cluster.n)
+    wait_feed(workplace(mount), cluster.n)
     (mount.path / "closed").write_text("new")
     (mount.path / "made").mkdir()
     files = [opened(stack, mount.path / name, "ab") for name in ("first", "second")]
@@ -93,7 +95,8 @@ def test_unflushed_changes_are_dropped_and_reported(cluster, whole, make_mount, 
     shutil.rmtree(volume)
     mount.wait_logged("subdir-removed")
     assert failure(files[-1].write, b"more") == "ESTALE"
-    assert all(failure(os.fsync, f) in ("ESTALE", "EIO") for f in files)
+    unflushed = files if mode == "rw" else files[-1:]  # the recall has flushed all before the last write
+    assert {failure(os.fsync, f) for f in unflushed} <= {"ESTALE", "EIO"}
     stack.close()
     mount.wait_logged("not_stored")
     assert sync(mount) == 32

@@ -14,6 +14,7 @@ import pytest
 
 import kvtest
 from clusters.keys import get
+from features.writebehind import hold, workplace
 from kvctl import kvctl
 from kvtest import KVFS, SHORT_TIMEOUT, SHORT_TIMEOUT_S, soon, wait_until
 from failures.outages import await_calls, error_of, opened, outage, proceed, program
@@ -77,8 +78,9 @@ def assert_aborted(mount, reason):
 @either_way
 @pytest.mark.parametrize("options", [(), ("writebehind",)], ids=["default", "writebehind"])
 def test_clean_files_and_working_directories_continue(cluster, make_mount, stack, replace_worker, options):
-    mount = make_mount("restart", *options)
-    (mount.path / "old/sub").mkdir(parents=True)
+    cluster.http("PUT", "/kv/top/", b"")
+    mount = make_mount("restart", "subdir=top", *options)
+    (workplace(mount) / "old/sub").mkdir(parents=True)
     (mount.path / "old/sub/large").write_bytes(LARGE)
     (mount.path / "linked").write_bytes(b"one")
     os.link(mount.path / "linked", mount.path / "alias")
@@ -96,7 +98,7 @@ def test_clean_files_and_working_directories_continue(cluster, make_mount, stack
     assert (mount.path / "alias").read_bytes() == b"two"
     log.write(b"3\n")
     os.fsync(log.fileno())
-    assert get(cluster, "log") == b"1\n2\n3\n"
+    assert get(cluster, "top/log") == b"1\n2\n3\n"
     kind = "crashes" if replace_worker is crash else "reloads"
     assert mount.status()["restart"][f"n_{kind}"] == 2
     assert mount.metric(f"kvfs_{kind}_total") == 2
@@ -342,8 +344,7 @@ def test_a_listing_is_never_short(cluster, mount, replace_worker):
 
 def test_no_recovery_after_write_behind_has_lost_changes(make_mount):
     mount = make_mount("restart", "writebehind", NO_WRITEBACK)
-    kvtest.wait_feed(mount.path, 3)
-    (mount.path / "d").mkdir()
+    (hold(mount, "top") / "d").mkdir()
     assert not crash(mount)
     assert_aborted(mount, "write-behind")
 
@@ -393,7 +394,7 @@ def test_a_reload_hands_over_locks_dirty_data_and_mappings(cluster, make_mount, 
                          ids=["empty", "large", "writebehind"])
 def test_a_file_without_a_name_can_be_linked_after_a_reload(cluster, make_mount, stack, data, options):
     mount = make_mount("restart", *options)
-    f = opened(stack, os.open(mount.path, os.O_TMPFILE | os.O_WRONLY, 0o600), "wb")
+    f = opened(stack, os.open(workplace(mount, "d"), os.O_TMPFILE | os.O_WRONLY, 0o600), "wb")
     f.write(data)
     os.fchmod(f.fileno(), 0o640)
     os.setxattr(f.fileno(), "user.a", b"kept")
@@ -401,11 +402,11 @@ def test_a_file_without_a_name_can_be_linked_after_a_reload(cluster, make_mount,
     f.write(data[:3])
     os.utime(f.fileno(), (1, 2))
     reload(mount)
-    assert os.listdir(mount.path) == []
-    subprocess.run(["ln", "-L", "/proc/self/fd/0", mount.path / "f"], stdin=f, check=True)
+    assert os.listdir(workplace(mount, "d")) == []
+    subprocess.run(["ln", "-L", "/proc/self/fd/0", mount.path / "d/f"], stdin=f, check=True)
     os.fsync(f.fileno())
-    assert get(cluster, "f") == data + data[:3]
-    seen = make_mount().path / "f"
+    assert get(cluster, "d/f") == data + data[:3]
+    seen = make_mount().path / "d/f"
     assert (seen.stat().st_mode & 0o777, seen.stat().st_mtime, os.getxattr(seen, "user.a")) == (0o640, 2, b"kept")
 
 
@@ -431,13 +432,17 @@ def test_a_reload_publishes_an_overwrite_and_its_writer_continues(cluster, mount
 
 
 def test_a_mount_serves_and_follows_changes_after_an_abandoned_reload(cluster, make_mount, stack):
-    """The conflict shows only when the reload stores the changes, for which it has paused the mount."""
+    """The reload looks for conflicts only once it has paused the mount."""
     mount = make_mount("restart", "writebehind", "attr_timeout=3600", NO_WRITEBACK)
     cluster.http("PUT", "/kv/d/", b"")
-    kvtest.wait_feed(mount.path, 3)
     worker = worker_of(mount)
-    (mount.path / "f").write_text("mine")
-    cluster.http("PUT", "/kv/f", b"theirs")
+    (hold(mount, "top") / "f").write_text("mine")
+    os.kill(worker, signal.SIGSTOP)
+    stack.callback(error_of, os.kill, worker, signal.SIGCONT)
+    wait_until(lambda: kvtest.is_frozen(worker), LIMIT_S, "the worker is frozen")
+    cluster.http("PUT", "/kv/top/f", b"theirs")
+    os.kill(worker, signal.SIGCONT)
+    kvtest.wait_feed(mount.path, 3)
     writer = program(stack, mount, "", "with open('g', 'w') as f: f.write('after')")
     assert "write conflicts" in refusal(mount)
     assert worker_of(mount) == worker

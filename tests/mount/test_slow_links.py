@@ -17,6 +17,7 @@ import kvtest
 from clusters import elastic, s3
 from clusters.elastic import replicated
 from clusters.keys import put
+from features.writebehind import workplace
 from kvctl import KVCTL, kvctl
 from kvtest import KVNODE, Threads, meanwhile, wait_until
 from clusters.machines import Wire, enter_net
@@ -94,7 +95,7 @@ def copy_files(source, target):
         subprocess.run(["sync", "-d", target / names[i]], check=True, timeout=LIMIT_S)
 
     names = os.listdir(source)
-    target.mkdir()
+    target.mkdir(exist_ok=True)
     Threads(len(names), copy).join(2 * LIMIT_S)
 
 
@@ -142,6 +143,8 @@ def test_copies_succeed_in_both_directions(make_cluster, name):
         cluster.machines.limit(CLIENT, case.mbit)
         mount = cluster.mount_on_client([LEASE, *case.options])
         kvtest.wait_feed(mount.path, len(NODES))
+        if mount.path in target.parents:
+            workplace(mount, target.name)
         with staying_responsive(mount, other):
             copying = start_transfer(cluster, lambda: copy_files(source, target), case.n_files * case.mib * MIB // 2)
             if case.later_mbit:

@@ -89,7 +89,8 @@ def test_128_programs_whose_data_travels_compressed():
 @pytest.mark.soak
 @pytest.mark.parametrize("mode", ["rw", "writebehind"])
 def test_a_gigabyte_and_20000_files_and_128_programs(mode):
-    with small_machines(mode, n_nodes=N_REPLICAS) as (_, top):
+    with small_machines(mode, n_nodes=N_REPLICAS) as (_, root):
+        (top := root / "top").mkdir()  # the root is never delegated
         with open(top / "large", "wb") as file:
             file.writelines(os.urandom(MIB) for _ in range(1024))
         for i in range(20000):

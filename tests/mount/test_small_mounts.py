@@ -16,6 +16,7 @@ import pytest
 from failures.outages import await_calls, error_of, opened, outage, proceed, program
 from failures.restarts import reload
 from host.cgroups import MemoryGroup
+from features.writebehind import workplace
 from kvctl import kvctl
 from kvtest import KVFS, Mount, need_fuse, not_on, soon, unavailable, unavailable_on_host, wait_until
 
@@ -138,31 +139,33 @@ def test_calls_that_wait_for_other_files_do_not_hold_up_those_with_a_quorum(make
 def test_a_job_overwrites_many_open_files(node, count, length, mode):
     if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < count + 100:
         unavailable("more descriptors")
-    put_old_files(node, count)
+    put_old_files(node, count, "top/")
     with small_mount(node, mode, "timeout=30") as m, contextlib.ExitStack() as stack:
+        top = workplace(m, "top")
         began = time.monotonic()
-        files = [opened(stack, m.path / str(i), "wb") for i in range(count)]
+        files = [opened(stack, top / str(i), "wb") for i in range(count)]
         for i, file in enumerate(files):
             assert file.write(contents(i, length)) == length
         for i in range(count if mode == "rw" else 0):
-            body = node.http("GET", f"/kv/{i}").body
+            body = node.http("GET", f"/kv/top/{i}").body
             assert body == b"old" or (time.monotonic() - began >= WITHHELD_S and contents(i, length).startswith(body))
         for file in files:
             file.close()
-    assert all(node.http("GET", f"/kv/{i}").body == contents(i, length) for i in range(count))
+    assert all(node.http("GET", f"/kv/top/{i}").body == contents(i, length) for i in range(count))
 
 
 @pytest.mark.parametrize("mode", ["rw", pytest.param("writebehind", marks=pytest.mark.soak)])
 def test_a_job_fills_many_unlinked_files(node, mode):
     with small_mount(node, mode, "timeout=30") as m, contextlib.ExitStack() as stack:
-        files = [opened(stack, m.path / str(i), "w+b") for i in range(1500)]
+        top = workplace(m, "top")
+        files = [opened(stack, top / str(i), "w+b") for i in range(1500)]
         for i, file in enumerate(files):
             os.unlink(file.name)
             file.write(contents(i, 200000))
         for i, file in enumerate(files):
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
             assert os.pread(file.fileno(), MIB, 0) == contents(i, 200000)
-        assert not os.listdir(m.path)
+        assert not os.listdir(top)
 
 
 def test_without_hard_many_writers_fail_in_an_outage_and_accepted_data_is_kept(node):
@@ -181,11 +184,12 @@ def test_without_hard_many_writers_fail_in_an_outage_and_accepted_data_is_kept(n
 # --- the contents of open files -------------------------------------------------------------------
 
 
-def put_files(node, count, length, shift=0):
+def put_files(node, count, length, shift=0, prefix=""):
     if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < count + 100:
         unavailable("more descriptors")
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
-        statuses = pool.map(lambda i: node.http("PUT", f"/kv/{i}", contents(i + shift, length)).status, range(count))
+        statuses = pool.map(lambda i: node.http("PUT", f"/kv/{prefix}{i}", contents(i + shift, length)).status,
+                            range(count))
         assert set(statuses) <= {200, 201}
 
 
@@ -227,12 +231,13 @@ def test_a_few_files_of_each_burst_do_not_hold_the_disk_space_of_all(node):
     pytest.param(15000, 20000, "rw", marks=pytest.mark.soak),
     pytest.param(15000, 20000, "writebehind", marks=pytest.mark.soak)])
 def test_readers_keep_their_versions(node, count, length, mode):
-    put_files(node, count, length)
+    put_files(node, count, length, prefix="top/")
     with small_mount(node, mode, "timeout=30") as m, contextlib.ExitStack() as stack:
-        files = [opened(stack, m.path / str(i), "rb") for i in range(count)]
+        top = workplace(m, "top")
+        files = [opened(stack, top / str(i), "rb") for i in range(count)]
         print(re.search(r"VmHWM.*", pathlib.Path(f"/proc/{m.proc.pid}/status").read_text())[0], "before any read")
-        put_files(node, count, 10, shift=1)
-        soon((m.path / "0").read_bytes, contents(1, 10))
+        put_files(node, count, 10, shift=1, prefix="top/")
+        soon((top / "0").read_bytes, contents(1, 10))
         assert not wrong_files(files, length)
 
 
@@ -240,15 +245,16 @@ def test_readers_keep_their_versions(node, count, length, mode):
 @pytest.mark.parametrize("count, length, mode, access", [
     (5000, 60000, "writebehind", "wb"), (5000, 60000, "rw", "w+b"), (15000, 20000, "writebehind", "w+b")])
 def test_writers_keep_many_files_open(node, count, length, mode, access):
-    put_files(node, count, length, shift=1)
+    put_files(node, count, length, shift=1, prefix="top/")
     with small_mount(node, mode, "timeout=30") as m, contextlib.ExitStack() as stack:
-        files = [opened(stack, m.path / str(i), access) for i in range(count)]
+        top = workplace(m, "top")
+        files = [opened(stack, top / str(i), access) for i in range(count)]
         for i, file in enumerate(files):
             assert file.write(contents(i, length)) == length
         for file in files:
             os.fsync(file)
         assert access == "wb" or not wrong_files(files, length)
-    assert all(node.http("GET", f"/kv/{i}").body == contents(i, length) for i in range(count))
+    assert all(node.http("GET", f"/kv/top/{i}").body == contents(i, length) for i in range(count))
 
 
 @pytest.mark.soak

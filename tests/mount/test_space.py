@@ -15,7 +15,7 @@ from failures.outages import outage
 from kvtest import soon, wait_until
 from features.quotas import set_quota, use
 from host.users import failure
-from features.writebehind import barrier
+from features.writebehind import barrier, workplace
 
 MIB = 1 << 20
 PIECE = os.urandom(MIB)
@@ -28,9 +28,8 @@ def root(request, make_mount):
 
 
 @pytest.fixture
-def team(root):
-    (root / "team").mkdir()
-    return root / "team"
+def team(cluster, root):
+    return workplace(cluster.mounts[0], "team")
 
 
 @contextlib.contextmanager

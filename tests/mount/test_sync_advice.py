@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from features.writebehind import hold, peek
 from kvtest import ROOT, unavailable
 
 
@@ -15,10 +16,9 @@ def test_the_command_that_ends_a_job_stores_its_files(cluster, make_mount, progr
     advice = re.search("end a job with `sync ([^`]*)", (ROOT / "docs/operations/kubernetes.md").read_text())[1]
     assert cluster.http("PUT", "/kv/volume/sub/f", b"x").status == 201
     mount = make_mount("exclusive,writebehind,subdir=volume,writeback=600")
-    (mount.path / "sub/result").write_text("done")
+    (hold(mount) / "sub/result").write_text("done")
     subprocess.run([*program, *(mount.path if word == "/data" else word for word in advice.split())], check=True)
-    mount.kill9()
-    assert cluster.http("GET", "/kv/volume/sub/result").body == b"done"
+    assert peek(cluster, "volume/sub/result") == b"done"
 
 
 def test_nothing_gives_sync_a_path_without_an_option():

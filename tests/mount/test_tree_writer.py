@@ -14,6 +14,7 @@ from features.offsite import keys_of, put, stored
 from features.quotas import set_quota, use
 from features.trees import asking, refusal
 from host.users import ALICE, BOB, acting_as, failure
+from features.writebehind import barrier, hold
 from kvctl import kvctl, run
 from kvtest import soon
 
@@ -84,17 +85,27 @@ def test_a_restore_does_not_fill_a_directory_that_has_left_since_its_plan(cluste
 
 # --- holders ---
 
-@pytest.mark.parametrize("option, kind", [("exclusive", "an exclusive"), ("writebehind", "a write-behind")])
-def test_no_restore_changes_a_held_tree_and_each_works_beside_one(cluster, make_mount, archive, option, kind):
+def test_each_restore_recalls_a_delegation(no_quiet_time, cluster, make_mount, archive):
+    put(cluster, {"top/db": b"old"})
+    save(cluster, archive)
+    mount = make_mount("writebehind", "writeback=600")
+    for args in ["snapshot", "restore", "s", "--yes"], ["restore", archive, "--overwrite"]:
+        (hold(mount, "top") / "db").write_text("new")
+        kvctl(cluster, *args)
+        barrier(mount.path)
+        assert (files(cluster, "top/"), (mount.path / "top/db").read_text()) == ({"db": b"old"}, "old")
+
+
+def test_no_restore_changes_a_held_tree_and_each_works_beside_one(cluster, make_mount, archive):
     put(cluster, {"top/held/db": b"old", "top/held/log": b"old", "top/free/a": b"a"})
     save(cluster, archive)
-    holder = make_mount(option, "subdir=top/held")
+    holder = make_mount("exclusive", "subdir=top/held")
     (holder.path / "db").write_text("new")
     soon(lambda: stored(cluster, "top/held/db"), {"": b"new"})
     for args in (["snapshot", "restore", "s"], ["snapshot", "restore", "s", "--prefix=top/held/", "--dry-run"],
                  ["snapshot", "restore", "s", "--into=top/held/back"], ["restore", archive, "--overwrite"],
                  ["restore", archive, "--path=top/held/db"], ["restore", archive, "--into=top/held/back"]):
-        assert f"{kind} mount" in refusal(cluster, *args), args
+        assert "an exclusive mount" in refusal(cluster, *args), args
     for args, code in (["snapshot", "restore", "s", "--missing"], 0), (["restore", archive], 5):
         cluster.http("DELETE", "/kv/top/free/a")
         kvctl(cluster, *args, code=code)

@@ -9,6 +9,7 @@ import pytest
 from clusters.s3 import OpenS3, md5_etag
 from failures.outages import error_of, opened
 from failures.restarts import reload
+from features.writebehind import workplace
 from kvtest import eq, soon
 
 OLD, NEW = b"old " * 50000, b"new " * 40000
@@ -82,7 +83,7 @@ def test_a_reader_finishes_the_old_file_and_the_name_has_another_number(cluster,
 
 
 @pytest.mark.parametrize("options", [(), ("writebehind",)], ids=str)
-def test_only_an_upload_changes_the_number(cluster, make_mount, options):
+def test_only_an_upload_changes_the_number(no_quiet_time, cluster, make_mount, options):
     mount = make_mount(*options)
     put(cluster, OLD)
     path, numbers = mount.path / "b/f", set()
@@ -90,6 +91,7 @@ def test_only_an_upload_changes_the_number(cluster, make_mount, options):
         put(cluster, data)
         soon(path.read_bytes, data)
         numbers.add(number := path.stat().st_ino)
+        workplace(mount, "b")
         path.write_bytes(b"overwritten")
         os.truncate(path, 0)
         path.rename(path.with_name("g")).rename(path)

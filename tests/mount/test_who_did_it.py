@@ -13,6 +13,7 @@ from clusters.keys import put_each
 from clusters.s3 import SecuredS3
 from features.trees import described, fill
 from host.users import acting_as
+from features.writebehind import WARM, workplace
 from kvctl import KVCTL, kvctl
 from kvtest import ROOT, meanwhile, soon
 
@@ -134,7 +135,7 @@ def test_the_restore_tells_of_keys_that_are_newer_than_the_snapshot(cluster, mou
 @pytest.mark.parametrize("options", [(), ("writebehind",)])
 def test_renames_and_links_are_told_from_deletions(cluster, mount_as, options):
     mount = mount_as("m", *options)
-    top = mount.path
+    top = workplace(mount, "top")
     (top / "dir").mkdir()
     for name in "a", "b", "c", "plain", "first", "other", "dir/x", "overwritten":
         (top / name).write_text(name)
@@ -142,19 +143,21 @@ def test_renames_and_links_are_told_from_deletions(cluster, mount_as, options):
     os.link(top / "other", top / "alias")
     mount.stop()
     mount.start()
+    workplace(mount, "top")
     (top / "overwritten").write_text("new")
     (top / "a").rename(top / "a2")
     (top / "b").rename(top / "c")
     (top / "dir").rename(top / "dir2")
     pid = run("rm", top / "plain", top / "first", top / "alias")
     mount.stop()
-    soon(lambda: events(cluster, "key", "action", "to", "token", "doubtful"), [
-        (key, action, to, "m", False) for key, action, to in [
+    fields = "key", "action", "to", "token", "doubtful"
+    soon(lambda: [event for event in events(cluster, *fields) if event[0] != f"top/{WARM}"], [
+        (f"top/{key}", action, to and f"top/{to}", "m", False) for key, action, to in [
             ("a", "renamed", "a2"), ("alias", "deleted", None), ("b", "renamed", "c"), ("c", "replaced", None),
             ("dir/", "renamed", "dir2/"), ("dir/x", "renamed", "dir2/x"), ("first", "deleted", None),
             ("plain", "deleted", None)]])
     assert {event["pid"] for event in ask(cluster, "deletions", "--list")["events"]
-            if event["action"] == "deleted"} == {pid}
+            if event["action"] == "deleted" and event["key"] != f"top/{WARM}"} == {pid}
 
 
 def test_a_reader_that_removes_a_deleted_link_hides_nobody(cluster, mount_as):

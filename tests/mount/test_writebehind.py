@@ -1,6 +1,6 @@
 """test_writebehind.py - the contract of -o writebehind (docs/guide/writebehind.md), with other writers.
 
-The mount has a long `writeback`, so that only barriers store."""
+The mount has a long `writeback`, so that only barriers and recalls store."""
 import fcntl
 import os
 import re
@@ -11,7 +11,7 @@ from kvtest import KVFS, Claims, eq, following, meanwhile, soon, wait_until, wit
 from clusters.costs import entered
 from clusters.tokens import TokenCluster
 from host.users import failure
-from features.writebehind import barrier, contents, unstored
+from features.writebehind import barrier, contents, hold, peek, unstored
 
 LIMIT_S = 30
 MIB = 1 << 20
@@ -30,11 +30,13 @@ def stored(name):
     return answer.body if answer.status == 200 else answer.status
 
 
+def flushed(name):
+    return peek(c, f"team/{name}")
+
+
 def directory(name):
-    """Returns a stored directory in the write-behind mount, and in the ordinary one."""
-    (top / name).mkdir()
-    barrier(top)
-    return top / name, other / "team" / name
+    """Returns a delegated directory in the write-behind mount, and in the ordinary one."""
+    return hold(m, name), other / "team" / name
 
 
 def calls(action):
@@ -52,10 +54,10 @@ def calls(action):
 
 def barriers():
     with t.claim("changes show on their mount at once, and close stores nothing"):
-        (top / "d").mkdir()
+        (hold(m) / "d").mkdir()
         (top / "d/temporary").write_bytes(b"one")
         (top / "d/temporary").rename(top / "d/f")
-        eq((contents(top), stored("d/f")), ({"d/f": b"one"}, 404))
+        eq((contents(top), flushed("d/f")), ({"d/f": b"one"}, None))
 
     with t.claim("the status and the metrics show what is unstored, and its age"):
         for n_keys, n_bytes, age in (
@@ -64,7 +66,7 @@ def barriers():
             assert n_keys >= 2 and n_bytes >= 3 and age >= 0, (n_keys, n_bytes, age)
         soon(lambda: unstored(m)["age_ms"] > 20 and m.metric("kvfs_unstored_age_seconds") > 0.02, True)
         barrier(top)
-        eq((unstored(m)["n_keys"], m.metric("kvfs_unstored_age_seconds"), stored("d/f")), (0, 0, b"one"))
+        eq((unstored(m)["n_keys"], m.metric("kvfs_unstored_age_seconds"), flushed("d/f")), (0, 0, b"one"))
 
     ways = {"fsync of another file": (0, os.fsync), "fdatasync": (0, os.fdatasync),
             "an O_SYNC write": (os.O_SYNC, lambda fd: os.write(fd, b"x")),
@@ -78,9 +80,9 @@ def barriers():
             with open(top / f"open-{i}", "wb", buffering=0) as f:
                 (top / f"closed-{i}").write_bytes(b"closed")
                 f.write(b"open")
-                eq(stored(f"closed-{i}"), 404)
+                eq(flushed(f"closed-{i}"), None)
                 act(fd)
-                eq((stored(f"closed-{i}"), stored(f"open-{i}")), (b"closed", b"open"))
+                eq((flushed(f"closed-{i}"), flushed(f"open-{i}")), (b"closed", b"open"))
             os.close(fd)
 
     with t.claim("fdatasync of a directory is a barrier too"):
@@ -88,18 +90,18 @@ def barriers():
         fd = os.open(top / "d", os.O_RDONLY)
         os.fdatasync(fd)
         os.close(fd)
-        eq(stored("late"), b"v")
+        eq(flushed("late"), b"v")
 
     with t.claim("by default changes are stored without a barrier"), mount("timed") as timed:
-        (timed.path / "f").write_bytes(b"v")
-        soon(lambda: contents(other / "timed"), {"f": b"v"})
+        (hold(timed) / "f").write_bytes(b"v")
+        soon(lambda: peek(c, "timed/f"), b"v")
 
     with t.claim("no more than 4,096 keys are unstored"):
         here, _ = directory("many")
         for i in range(4200):
             os.mknod(here / str(i))
         assert unstored(m)["n_keys"] <= 4096, unstored(m)
-        eq(stored("many/0"), b"")
+        eq(flushed("many/0"), b"")
         barrier(top)
 
 
@@ -126,6 +128,7 @@ def data():
             second, first = [len(v) if v != 404 else 0 for v in (stored("data/second"), stored("data/first"))]
             assert first >= second - block * 20, (first, second)  # within one batch, either may show first
 
+        hold(m, "data")
         block, want = 30_000, b""
         with open(here / "first", "wb", buffering=0) as a, open(here / "second", "wb", buffering=0) as b, \
                 meanwhile(1, look):
@@ -138,7 +141,7 @@ def data():
                     eq((stored("data/first"), stored("data/second")), (want, want))
 
     with t.claim("hard links have the right count at once, and one file on the other mount"):
-        (here / "a").write_bytes(b"v")
+        (hold(m, "data") / "a").write_bytes(b"v")
         os.link(here / "a", here / "b")
         eq([(here / name).stat().st_nlink for name in "ab"], [2, 2])
         barrier(top)
@@ -154,7 +157,7 @@ def data():
         soon(lambda: (here / "b").stat().st_nlink, 1)
 
     with t.claim("a link and its removal advance the ctime"):
-        (here / "dated").write_bytes(b"v")
+        (hold(m, "data") / "dated").write_bytes(b"v")
         times = [(here / "dated").stat().st_ctime_ns]
         os.link(here / "dated", here / "dated-too")
         times.append((here / "dated-too").stat().st_ctime_ns)
@@ -163,7 +166,7 @@ def data():
         assert times[0] < times[1] < times[2], times
 
     with t.claim("a directory moves with its stored and unstored files, and is usable at once"):
-        (here / "from/sub").mkdir(parents=True)
+        (hold(m, "data") / "from/sub").mkdir(parents=True)
         (here / "from/sub/old").write_bytes(b"old")
         barrier(top)
         (here / "from/new").write_bytes(b"new")
@@ -175,8 +178,9 @@ def data():
         barrier(top)
         eq((contents(there / "to"), os.listdir(there / "from")), (want, []))
 
-    with t.claim("a snapshot has what a barrier has stored, and files can be restored from it"):
-        (here / "to/unstored").write_bytes(b"v")
+    with t.claim("a snapshot has the closed files, and files can be restored from it"):
+        (hold(m, "data") / "to/unstored").write_bytes(b"v")
+        want["unstored"] = b"v"
         kvctl(c, "snapshot", "create", "before")
         subprocess.run(["rm", "-r", here / "to"], check=True)
         subprocess.run(["cp", "-a", top / ".kvfs/snapshots/before/data/to", here], check=True)
@@ -251,6 +255,7 @@ def kernel_caches():
 
 
 def conflicts():
+    """The nodes end the delegations of a frozen mount, and so let others write under its changes."""
     here, there = directory("rivals")
 
     def copy_of(name):
@@ -261,17 +266,19 @@ def conflicts():
     with t.claim("a rival's file stays, ours becomes a copy, and only the next barrier fails"):
         (here / "created").write_bytes(b"ours")
         (here / "bystander").write_bytes(b"v")
-        (there / "created").write_bytes(b"theirs")
+        with m.frozen():
+            (there / "created").write_bytes(b"theirs")
         eq([failure(barrier, top), failure(barrier, top)], ["ESTALE", None])
         eq((stored("rivals/created"), copy_of("created").read_bytes()), (b"theirs", b"ours"))
         soon(lambda: contents(here), {"created": b"theirs", copy_of("created").name: b"ours", "bystander": b"v"})
 
     with t.claim("so with an overwrite against a PUT; and a deletion of a rival's version is left out"):
-        (here / "created").write_bytes(b"ours again")
-        (here / "bystander").unlink()
         copy_of("created").unlink()
-        for name in "created", "bystander":
-            http("PUT", f"rivals/{name}", b"put")
+        (hold(m, "rivals") / "created").write_bytes(b"ours again")
+        (here / "bystander").unlink()
+        with m.frozen():
+            for name in "created", "bystander":
+                http("PUT", f"rivals/{name}", b"put")
         eq(failure(barrier, top), "ESTALE")
         eq((stored("rivals/created"), stored("rivals/bystander")), (b"put", b"put"))
         eq(copy_of("created").read_bytes(), b"ours again")
@@ -284,14 +291,14 @@ def conflicts():
         assert "team/rivals/bystander" in m.log(), m.log()
 
     with t.claim("unstored files survive when another mount moves their directory"):
-        (here / "dir").mkdir()
-        barrier(top)
-        (here / "dir/f").write_bytes(b"kept")
-        (there / "dir").rename(there / "moved")
+        (hold(m, "rivals/dir") / "f").write_bytes(b"kept")
+        with m.frozen():
+            (there / "dir").rename(there / "moved")
         assert failure(barrier, top) in (None, "ESTALE")
         assert b"kept" in (stored("rivals/dir/f"), stored("rivals/moved/f"))
 
 
+os.environ["KVFS_NO_QUIET_TIME"] = "1"
 with Claims() as t, TokenCluster(n=3, fsync="never") as c:
     c.start()
     other = c.mount("other", ["attr_timeout=0"]).path

@@ -1,9 +1,11 @@
 """test_writebehind_cuts.py - snapshots and backups hold whole batches, while a mount stores them back to back."""
+import os
+
 from features.backups import files_of
 from kvctl import kvctl
 from kvtest import Claims, eq, meanwhile, need_fuse, wait_until
 from clusters.tokens import TokenCluster
-from features.writebehind import barrier
+from features.writebehind import barrier, hold
 
 N_FILES = 100
 N_CUTS = 3
@@ -14,14 +16,15 @@ def assert_whole(names):
     eq(sorted(int(name.rsplit("/", 1)[1].split("-")[0]) for name in names), list(range(N_FILES)))
 
 
+os.environ["KVFS_NO_QUIET_TIME"] = "1"
 with Claims() as t, TokenCluster(n=3) as c:
     need_fuse()
     c.start()
     eq(c.call("admin", "PUT", "/kv/team/", b"").status, 201)
     c.create("team", "--prefix=team/")
     c.create("reader", "--prefix=team/dir/", "--role=read-only")
-    directory = c.mount("team", ["writebehind", "subdir=team", f"token_file={c.file('team')}"]).path / "dir"
-    directory.mkdir()
+    mount = c.mount("team", ["writebehind", "subdir=team", f"token_file={c.file('team')}"])
+    directory = hold(mount, "dir")
     for n in range(N_FILES):
         (directory / f"{n}-0").write_text("x")
     barrier(directory)
@@ -30,7 +33,7 @@ with Claims() as t, TokenCluster(n=3) as c:
     def rename_all(*_):
         for i in range(N_FILES):
             (directory / f"{i}-{len(rounds)}").rename(directory / f"{i}-{len(rounds) + 1}")
-        barrier(directory)
+        hold(mount, "")
         rounds.append(None)
 
     def amid_batches():

@@ -1,19 +1,17 @@
-"""test_writebehind_lifecycle.py - how a mount with -o writebehind begins and ends: refusals, the tree's lock, umount,
-signals and kills. WRITEBEHIND_KILLS sets the number of kills, and KVTEST_SEED their moments."""
-import json
+"""test_writebehind_lifecycle.py - how a mount with -o writebehind begins and ends: refusals, umount, signals and
+kills. WRITEBEHIND_KILLS sets the number of kills, and KVTEST_SEED their moments."""
 import os
 import random
 import signal
-import socket
 import subprocess
 
 import platforms
 from failures.crashes import Git, Rsync, Tar
 from failures.outages import outage
-from kvtest import KVFS, ROOT, Claims, Cluster, Mount, eq, following, is_frozen, is_mounted, need_root, soon, wait_until
+from kvtest import KVFS, ROOT, Claims, Cluster, Mount, eq, following, is_mounted, need_root, wait_until
 from ports import free_ports
 from host.users import failure
-from features.writebehind import barrier, unstored
+from features.writebehind import barrier, hold, peek, unstored
 
 N_KILLS = int(os.environ.get("WRITEBEHIND_KILLS", 3))
 SEED = int(os.environ.get("KVTEST_SEED", random.randrange(1 << 30)))
@@ -40,15 +38,14 @@ def outcome(process):
     return process.returncode, text
 
 
-def stored(key):
-    answer = c.http("GET", f"/kv/{key}")
-    return answer.body if answer.status == 200 else answer.status
+def stored(name):
+    return peek(c, f"{name}/f")
 
 
 def with_change(name, *options):
     m = mount(name, *options)
-    (m.path / name).write_bytes(b"v")
-    eq(stored(name), 404)
+    (hold(m, name) / "f").write_bytes(b"v")
+    eq(stored(name), None)
     return m
 
 
@@ -64,44 +61,13 @@ def refusals():
             eq((code, f"writebehind cannot be combined with {option}:" in text), (1, True), text)
 
 
-def tree_lock():
-    for name in "a/b/c", "a/bb":
-        (other / name).mkdir(parents=True)
-
-    with t.claim("a mount of the same tree, one above and one below are refused, and told who holds it"):
-        with mount("holder", "subdir=a/b", "local_lock", "lock_lease=6") as holder:
-            who = f"process {holder.status()['pid']} on {socket.gethostname()} has a write-behind mount"
-            # A rival keeps the prefixes above its conflict while it waits, which one above would meet.
-            for rivals in {"a/b": "of /a/b/", "a/b/c": "of /a/b/"}, {"a": "below /a/"}:
-                started = [start(c, f"rival-{i}", f"writebehind,subdir={tree}") for i, tree in enumerate(rivals)]
-                for (code, text), where in zip([outcome(process) for process in started], rivals.values()):
-                    eq((code, f"{who} {where}\n" in text), (32, True), text)
-            with t.claim("a sibling is admitted, and neither shows as a lock of a file"), \
-                    mount("sibling", "subdir=a/bb") as sibling:
-                for path in other, sibling.path:
-                    report = json.loads((path / ".kvfs/locks").read_text())
-                    eq((report["locks"], report["complete"]), ([], True))
-
-    with t.claim("a mount that sleeps loses its tree, stores what it had, and refuses changes until it has it again"):
-        with with_change("sleeper", "lock_lease=1") as sleeper:
-            sleeper.sigstop()
-            wait_until(lambda: is_frozen(sleeper.proc.pid), LIMIT_S, "the mount is frozen")
-            with mount("successor") as successor:
-                sleeper.sigcont()
-                sleeper.wait_logged("tree-lock-lost")
-                eq(failure((sleeper.path / "refused").mkdir), "EROFS")
-                barrier(sleeper.path)
-                eq((stored("sleeper"), successor.stop()), (b"v", 0))
-            soon(lambda: failure((sleeper.path / "accepted").mkdir), None)
-
-
 def endings():
     with t.claim("SIGTERM stores all changes, also those of an open file"), with_change("signalled") as m:
-        fd = os.open(m.path / "open", os.O_WRONLY | os.O_CREAT)
+        fd = os.open(m.path / "signalled/open", os.O_WRONLY | os.O_CREAT)
         os.write(fd, b"open")
         code = m.stop()
         failure(os.close, fd)
-        eq((code, stored("signalled"), stored("open")), (0, b"v", b"open"))
+        eq((code, stored("signalled"), peek(c, "signalled/open")), (0, b"v", b"open"))
 
     with t.claim("a shutdown outlasts a failed try to store"), with_change("patient", "timeout=3") as m:
         with outage(c, [1, 2]):
@@ -113,7 +79,7 @@ def endings():
             with_change("drained") as m:
         subprocess.run(["fusermount3", "-u", m.path], check=True)
         with mount("next") as successor:
-            eq((successor.path / "drained").read_bytes(), b"v")
+            eq((successor.path / "drained/f").read_bytes(), b"v")
         eq(m.proc.wait(LIMIT_S), 0)
 
     with t.claim("umount returns once the changes are stored, whichever way it finds the mount"):
@@ -135,7 +101,7 @@ def endings():
 
     with t.claim("umount removes a dead mount"):
         need_root()
-        with mount("dead", "subdir=a/bb", "lock_lease=1") as m:
+        with mount("dead") as m:
             m.proc.kill()
             m.proc.wait()
             m.proc = None
@@ -150,7 +116,7 @@ def kills():
     workloads = [kind(c.dir / "scratch", rng) for kind in (Git, Tar, Rsync)]
 
     def next_mount():
-        options = ["writebehind", "subdir=kills", "lock_lease=1", f"writeback={rng.choice((0.005, 0.02, 0.1, 1))}"]
+        options = ["writebehind", "subdir=kills", f"writeback={rng.choice((0.005, 0.02, 0.1, 1))}"]
         c.mounts.append(Mount(c.config_path, c.dir / "victim", options))
         return c.mounts[-1]
 
@@ -159,7 +125,7 @@ def kills():
         work, root = workloads[i % len(workloads)], m.path / str(i)
         synced, reached = sorted(rng.sample(range(1, work.N_STEPS), 2))
         with t.claim(f"kill {i + 1}, of {type(work).__name__.lower()}: another mount finds a prefix past the barrier"):
-            root.mkdir()
+            hold(m, str(i))
             work.prepare(root)
             program = subprocess.Popen(work.command, cwd=root, stderr=subprocess.DEVNULL, start_new_session=True)
             try:
@@ -191,10 +157,10 @@ def without_quorum():
             m.proc = None
 
 
+os.environ["KVFS_NO_QUIET_TIME"] = "1"
 with Claims() as t, Cluster(3, PORT, fsync="never") as c:
     other = c.mount("other", ["attr_timeout=0"]).path
     refusals()
-    tree_lock()
     endings()
     kills()
     without_quorum()

@@ -1,4 +1,4 @@
-"""test_writebehind_limits.py - write-behind beside other writers, on full disks, and when data is lost."""
+"""test_writebehind_limits.py - write-behind after it has lost a delegation, on full disks, and when data is lost."""
 import contextlib
 import itertools
 import os
@@ -11,10 +11,11 @@ import pytest
 from clusters.disks import SmallDiskCluster
 from host.files import append, replace
 from kvctl import kvctl
-from kvtest import KVFS, ROOT, SHORT_TIMEOUT, following, not_on, soon, wait_feed, wait_until
+from kvtest import KVFS, ROOT, SHORT_TIMEOUT, not_on, soon, wait_feed, wait_until
 from host.users import failure
-from features.writebehind import barrier, contents, unstored
+from features.writebehind import barrier, contents, hold, peek, unstored, workplace
 
+pytestmark = pytest.mark.usefixtures("no_quiet_time")
 MIB = 1 << 20
 sizes = pytest.mark.parametrize("size", [10, 200_000, 3 * MIB])
 
@@ -26,19 +27,20 @@ def cluster(make_cluster):
 
 @pytest.fixture
 def there(make_mount):
-    """An ordinary mount."""
-    return make_mount("attr_timeout=0").path
+    """The directory "top" on an ordinary mount."""
+    (top := make_mount("attr_timeout=0").path / "top").mkdir(exist_ok=True)
+    return top
 
 
 @pytest.fixture
-def mount(cluster, make_mount):
-    """A write-behind mount that only barriers flush."""
-    return following(make_mount("writebehind", "writeback=600"))
+def mount(there, make_mount):
+    """A write-behind mount of that directory, which only barriers and recalls flush."""
+    return make_mount("writebehind", "writeback=600", "subdir=top")
 
 
 @pytest.fixture
 def here(mount):
-    return mount.path
+    return hold(mount)
 
 
 def sync(path):
@@ -61,39 +63,15 @@ def copy_of(path):
 
 
 class TestOtherWriters:
-    @sizes
-    def test_appends_patches_and_attributes_merge(self, here, there, size):
-        old = create(here / "f", size)
-        for root, name, offset in (here, b"here", 0), (there, b"THERE", 5):
-            append(root / "f", name)
-            with open(root / "f", "r+b") as f:
-                os.pwrite(f.fileno(), name, offset)
-            os.setxattr(root / "f", b"user." + name, b"v")
-        (there / "f").chmod(0o4750)
-        barrier(here)
-        for root in there, here:
-            assert contents(root) == {"f": b"here" + old[4:5] + b"THERE" + old[10:] + b"THEREhere"}
-            assert sorted(os.listxattr(root / "f")) == ["user.THERE", "user.here"]
-            soon(lambda: (root / "f").stat().st_mode & 0o7777, 0o750)  # the bit was not meant for these contents
+    """They get in because the mount is frozen."""
 
-    def test_a_chmod_survives_an_overwrite_and_a_rename_and_prevents_no_deletion(self, here, there):
-        old = [create(here / name, 10) for name in "abc"]
-        (here / "a").write_bytes(b"new")
-        (here / "b").rename(here / "moved")
-        (here / "c").unlink()
-        for name in "abc":
-            (there / name).chmod(0o600)
-        append(there / "b", b"more")
-        barrier(here)
-        assert contents(there) == contents(here) == {"a": b"new", "moved": old[1] + b"more"}
-        assert [(there / name).stat().st_mode & 0o777 for name in ("a", "moved")] == [0o600] * 2
-
-    def test_a_rename_that_conflicts_leaves_two_inode_numbers(self, here, there):
+    def test_a_rename_that_conflicts_leaves_two_inode_numbers(self, mount, here, there):
         old = create(here / "a", 10)
         with open(here / "a", "ab", buffering=0) as f:
             f.write(b"ours")
             (here / "a").rename(here / "b")
-            append(there / "a", b"theirs")
+            with mount.frozen():
+                append(there / "a", b"theirs")
             assert failure(barrier, here) == "ESTALE"
             f.write(b"later")
         barrier(here)
@@ -101,25 +79,28 @@ class TestOtherWriters:
         assert not (there / "a").samefile(there / "b")
 
     @sizes
-    @pytest.mark.parametrize("data_is_in", ["batch", "file"])
-    def test_a_descriptor_goes_on_in_one_whole_copy(self, here, there, size, data_is_in):
+    def test_an_append_to_a_replaced_file_leaves_one_whole_copy(self, mount, here, there, size):
         old = create(here / "log", size)
-        with open(here / "log", "ab", buffering=0) as f:
-            f.write(b"one")
-            if data_is_in == "batch":
-                (here / "next").mkdir()
+        append(here / "log", b"ours")
+        with mount.frozen():
             replace(there / "log", b"theirs")
-            if data_is_in == "file":
-                soon((here / "log").read_bytes, b"theirs")
-            assert [failure(barrier, here), failure(barrier, here)] == ["ESTALE", None]
-            assert [failure(os.fsync, f), failure(os.fsync, f)] == ["ESTALE", None]
-            f.write(b"two")
-            os.fsync(f)
-            copy = copy_of(there / "log")
-            assert os.fstat(f.fileno()).st_ino == copy.stat().st_ino != (there / "log").stat().st_ino
-        assert contents(there) == contents(here) == {"log": b"theirs", copy.name: old + b"onetwo"}
+        assert [failure(barrier, here), failure(barrier, here)] == ["ESTALE", None]
+        copy = copy_of(there / "log")
+        assert contents(there) == contents(here) == {"log": b"theirs", copy.name: old + b"ours"}
+        assert not copy.samefile(there / "log")
         code, text = sync(here)
         assert (code, "conflicted" in text, sync(here)) == (32, True, (0, ""))
+
+    def test_an_open_file_that_was_replaced_reports_its_lost_write(self, mount, here, there):
+        create(here / "log", 10)
+        log = open(here / "log", "ab", buffering=0)
+        log.write(b"ours")
+        with mount.frozen():
+            replace(there / "log", b"theirs")
+        assert failure(os.fsync, log) == "ESTALE"
+        failure(log.close)
+        assert (there / "log").read_bytes() == b"theirs"
+        assert sync(here)[0] == 32
 
 
 def test_reading_a_patched_file_flushes_nothing(mount, here):
@@ -156,14 +137,15 @@ def test_the_kernel_keeps_the_pages_of_a_flushed_file(mount, here):
 
 
 @pytest.mark.parametrize("n_files", [1, 9])
-def test_at_most_64_mib_are_unflushed(here, there, n_files):
+def test_at_most_64_mib_are_unflushed(mount, here, there, n_files):
     piece, n_written = os.urandom(MIB), 0
     (here / "d").mkdir()
     for i in range(n_files):
         with open(here / f"d/{i}", "wb", buffering=0) as f:
             for _ in range(72 // n_files):
                 n_written += f.write(piece)
-            assert n_written - sum(path.stat().st_size for path in there.glob("d/*")) <= 64 * MIB
+    mount.kill9()
+    assert n_written - sum(path.stat().st_size for path in there.glob("d/*")) <= 64 * MIB
 
 
 class TestExpiredBlocks:
@@ -182,25 +164,25 @@ class TestExpiredBlocks:
     def test_a_lost_file_is_reported_and_spares_what_it_was_to_replace(self, cluster, mount, here, there):
         old = {name: create(here / name, 10) for name in ("source", "target")}
         (here / "before").write_bytes(b"1")
-        replace(here / "target", os.urandom(5 * MIB))
+        replace(here / "target", os.urandom(4 * MIB + 10))  # nearly all is staged, so it forces no flush
         (here / "source").unlink()
         (here / "after").write_bytes(b"2")
         with self.cut_off_until_blocks_expire(cluster, mount):
             pass
         assert [failure(barrier, here), failure(barrier, here)] == ["EIO", None]
         assert contents(there) == contents(here) == {**old, "before": b"1", "after": b"2"}
-        assert "not_stored key=target" in mount.log()
+        assert "not_stored key=top/target" in mount.log()
         assert [sync(here)[0], sync(here)[0]] == [32, 0]
 
     def test_a_copy_without_the_old_bytes_says_so_and_has_no_zeros(self, cluster, mount, here, there):
         create(here / "f", 3 * MIB)
         append(here / "f", b"more")
         with self.cut_off_until_blocks_expire(cluster, mount):
-            cluster.http("PUT", "/kv/f", b"theirs")
+            cluster.http("PUT", "/kv/top/f", b"theirs")
         assert failure(barrier, here) == "ESTALE"
         copy = copy_of(there / "f")
         assert (copy.suffix, copy.read_bytes()) == (".incomplete", b"more")
-        assert [conflict["copy"] for conflict in unstored(mount)["conflicts"]] == [copy.name]
+        assert [conflict["copy"] for conflict in unstored(mount)["conflicts"]] == [f"top/{copy.name}"]
 
 
 @pytest.mark.root
@@ -217,16 +199,18 @@ class TestFullDisks:
         with open(filler, "wb") as f:
             os.posix_fallocate(f.fileno(), 0, shutil.disk_usage(filler).free - 12 * MIB)
         assert cluster.http("PUT", "/kv/refused", b"v").status == 507
-        here = make_mount("writebehind", "writeback=600").path
-        shutil.rmtree(here / "d")
-        assert (sync(here), os.listdir(there)) == ((0, ""), [])
+        mount = make_mount("writebehind", "writeback=600", "subdir=top")
+        wait_feed(mount.path, cluster.n)
+        shutil.rmtree(mount.path / "d")
+        assert unstored(mount)["n_keys"] > 0
+        assert (sync(mount.path), os.listdir(there)) == ((0, ""), [])
 
     def test_an_import_that_fills_them_can_be_backed_up_and_removed(self, cluster, here, there, tmp_path):
         (here / "d").mkdir()
         errors = (failure((here / f"d/{i}").write_bytes, os.urandom(50_000)) for i in itertools.count())
         assert next(filter(None, errors)) == "ENOSPC"
         assert sync(here) == (0, "")
-        kvctl(cluster, "backup", tmp_path / "backup.tar", "--prefix", "d/0")
+        kvctl(cluster, "backup", tmp_path / "backup.tar", "--prefix", "top/d/0")
         shutil.rmtree(here / "d")
         assert (sync(here), os.listdir(there)) == ((0, ""), [])
 
@@ -234,22 +218,23 @@ class TestFullDisks:
 class TestSync:
     @pytest.mark.parametrize("mode", ["rw", "writebehind"])
     def test_it_flushes_open_files_and_fails_without_a_quorum(self, cluster, make_mount, mode):
-        root = make_mount(mode, "writeback=600", "timeout=1").path
-        with open(root / "f", "ab", buffering=0) as f:
+        mount = make_mount(mode, "writeback=600", "timeout=1")
+        root = mount.path
+        with open(workplace(mount, "d") / "f", "ab", buffering=0) as f:
             f.write(b"one")
-            assert (sync(root), cluster.http("GET", "/kv/f").body) == ((0, ""), b"one")
+            assert (sync(root), peek(cluster, "d/f")) == ((0, ""), b"one")
             f.write(b"two")
             cluster.stop(1)
             code, text = sync(root)
             cluster.start(1)
             assert (code, "cannot flush" in text) == (32, True)
             soon(lambda: sync(root), (0, ""))
-            assert cluster.http("GET", "/kv/f").body == b"onetwo"
+            assert peek(cluster, "d/f") == b"onetwo"
 
     @pytest.mark.parametrize("mode", ["rw", "writebehind"])
     def test_it_stores_the_times_of_directories(self, cluster, make_mount, there, mode):
-        mount = make_mount(mode, "writeback=600")
-        wait_feed(mount.path, cluster.n)
+        mount = make_mount(mode, "writeback=600", "subdir=top")
+        wait_feed(workplace(mount), cluster.n)
         names = [f"d{i}" for i in range(40)]  # more than are stored at once
         for name in names:
             (mount.path / name).mkdir()
@@ -268,7 +253,7 @@ class TestSync:
     def test_remounting_read_only_is_a_barrier(self, cluster, here):
         (here / "f").write_bytes(b"v")
         subprocess.run([KVFS, cluster.config_path, here, "-o", "remount,ro"], check=True)
-        assert cluster.http("GET", "/kv/f").body == b"v"
+        assert peek(cluster, "top/f") == b"v"
 
     def test_the_umount_helper_needs_no_sync_and_keeps_its_process_group(self, cluster, here, tmp_path):
         not_on("user", "the helper becomes that user, who may not reach the test's programs")
@@ -280,21 +265,21 @@ class TestSync:
         (here / "f").write_bytes(b"v")
         subprocess.run([ROOT / "packaging/umount.fuse.kvfs", here], check=True,
                        env={**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"})
-        assert cluster.http("GET", "/kv/f").body == b"v"
+        assert peek(cluster, "top/f") == b"v"
         assert set((tmp_path / "groups").read_text().split()) == {str(os.getpgrp())}
 
 
 def test_without_a_quorum_barriers_and_changes_fail_and_what_was_accepted_is_stored_later(make_cluster):
     cluster = make_cluster(n=3)
     mount = cluster.mount("cut-off", ["writebehind", "writeback=600", SHORT_TIMEOUT])
-    wait_feed(mount.path, cluster.n)
+    here = hold(mount, "top")
     for name in "ab":
-        (mount.path / name).write_bytes(b"v")
-    fd = os.open(mount.path, os.O_RDONLY)
+        (here / name).write_bytes(b"v")
+    fd = os.open(here, os.O_RDONLY)
     cluster.stop(2, 3)
-    assert (failure(os.fsync, fd), failure((mount.path / "d").mkdir)) == ("EHOSTDOWN", "EHOSTDOWN")
+    assert (failure(os.fsync, fd), failure((here / "d").mkdir)) == ("EHOSTDOWN", "EHOSTDOWN")
     assert unstored(mount)["n_keys"] >= 2 and unstored(mount)["last_error"], unstored(mount)
     cluster.start(2, 3)
     soon(lambda: failure(os.fsync, fd), None)
     os.close(fd)
-    assert [cluster.http("GET", f"/kv/{name}").body for name in "ab"] == [b"v", b"v"]
+    assert [peek(cluster, f"top/{name}") for name in "ab"] == [b"v", b"v"]
