@@ -24,7 +24,8 @@ struct request {
     struct testbed_node *node;
     struct message first; /* of a batch, all are of one class */
     unsigned n_messages;
-    unsigned round; /* 0: a probe, or not from a client of testbed_connect() */
+    bool stores, needs_quota; /* any of them */
+    unsigned round;           /* 0: a probe, or not from a client of testbed_connect() */
     uint64_t due_us;
     int err; /* that it is going to meet, if decided already; -ECONNRESET: it has been served */
 };
@@ -89,8 +90,6 @@ static void refuse(const struct request *rq, int err, struct buf *out)
 /* Returns the error that the request meets, or 0. */
 static int fault_of(const struct testbed *t, const struct request *rq)
 {
-    const struct message *m = &rq->first;
-    bool stores = m->kind == MSG_ACCEPT || m->kind == MSG_STAGE;
     int err = t->net.fault.err;
 
     if (rq->node->state == TESTBED_NODE_OVER_QUOTA)
@@ -98,8 +97,8 @@ static int fault_of(const struct testbed *t, const struct request *rq)
     else if (t->net.fault_state != FAULT_ACTIVE || rq->connection->client != t->connected)
         return 0;
     if (err == -ENOSPC || err == -EDQUOT)
-        return stores && (err == -ENOSPC || !(m->flags & MSG_EXEMPT)) ? err : 0;
-    return err == -EHOSTDOWN || m->kind != MSG_HELLO ? err : 0;
+        return (err == -ENOSPC ? rq->stores : rq->needs_quota) ? err : 0;
+    return err == -EHOSTDOWN || rq->first.kind != MSG_HELLO ? err : 0;
 }
 
 /* Keeps the operations under way from advancing while the hook runs. */
@@ -183,7 +182,15 @@ static void decode(struct request *rq)
     size_t head_len;
 
     testbed_check(n, "decoding a batch", NULL);
-    testbed_check(message_decode(items[0], &rq->first, &head_len), "decoding a request", NULL);
+    for (int i = n - 1; i >= 0; i--) {
+        struct message *m = &rq->first;
+        bool stores;
+
+        testbed_check(message_decode(items[i], m, &head_len), "decoding a request", NULL);
+        stores = m->kind == MSG_ACCEPT || m->kind == MSG_STAGE;
+        rq->stores |= stores;
+        rq->needs_quota |= stores && !(m->flags & MSG_EXEMPT);
+    }
     rq->n_messages = (unsigned)n;
 }
 
