@@ -1,5 +1,6 @@
 ctl_lib = static_library('kvctlcore',
   'activity/clients.c',
+  'activity/delegations.c',
   'activity/deleted_by.c',
   'activity/deletions.c',
   'activity/logs.c',

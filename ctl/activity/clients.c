@@ -6,7 +6,7 @@
 
 #include "common/base/minmax.h"
 #include "common/status/diagnosis.h"
-#include "ctl/activity/sample.h"
+#include "ctl/activity/delegations.h"
 #include "ctl/base/output.h"
 
 struct client_line {
@@ -51,7 +51,7 @@ static size_t gather(const struct sample *s, struct buf *lines)
     return n;
 }
 
-static int print_text(const struct client_line *lines, size_t n)
+static int print_clients(const struct client_line *lines, size_t n)
 {
     static const char *const headings[] = {"CLIENT",     "ADDRESS", "TOKEN", "VERSION",
                                            ">CONNECTED", ">IDLE",   NULL};
@@ -73,7 +73,14 @@ static int print_text(const struct client_line *lines, size_t n)
     return table_print(&t);
 }
 
-static int print_json(const struct client_line *lines, size_t n)
+static int print_text(const struct client_line *lines, size_t n, const struct delegation_report *r)
+{
+    int err = print_clients(lines, n);
+
+    return err < 0 ? err : delegation_report_print(r);
+}
+
+static int print_json(const struct client_line *lines, size_t n, const struct delegation_report *r)
 {
     struct json j = {.out = &(struct buf){0}};
 
@@ -87,6 +94,7 @@ static int print_json(const struct client_line *lines, size_t n)
         json_end(&j, '}');
     }
     json_end(&j, ']');
+    delegation_report_json(r, &j);
     json_end(&j, '}');
     return output_json(stdout, &j);
 }
@@ -94,22 +102,30 @@ static int print_json(const struct client_line *lines, size_t n)
 static int run(struct ctl *ctl, struct err *err)
 {
     struct members members = {0};
+    struct delegation_report report = {0};
     struct sample sample = {0};
     struct buf lines = {0};
     int rc = members_find(ctl, &members, err);
 
     if (rc == 0)
         rc = sample_take(&members, "/activity", &sample, err);
-    for (unsigned i = 0; rc == 0 && i < LAYOUT_NODES_MAX; i++)
+    for (unsigned i = 0; rc == 0 && i < LAYOUT_NODES_MAX; i++) {
         if (json_is_true(json_object_get(sample.documents[i], "full")))
             output_warn("warning: %s has more clients than it can list",
                         members.layout->nodes[i].id);
+        if (json_is_true(json_object_get(sample.documents[i], "more_delegations")))
+            output_warn("warning: %s has more delegations than it can list",
+                        members.layout->nodes[i].id);
+    }
+    if (rc == 0)
+        rc = delegation_report_gather(&sample, &report);
     if (rc == 0) {
         size_t n = gather(&sample, &lines);
 
         rc = lines.err < 0 ? lines.err
-                           : (ctl->json ? print_json : print_text)((void *)lines.data, n);
+                           : (ctl->json ? print_json : print_text)((void *)lines.data, n, &report);
     }
+    delegation_report_fini(&report);
     buf_fini(&lines);
     sample_fini(&sample);
     return members_result(&members, rc);
@@ -117,7 +133,7 @@ static int run(struct ctl *ctl, struct err *err)
 
 const struct command clients_command = {
     .name = "clients",
-    .summary = "List the mounts and other clients.",
+    .summary = "List the mounts and other clients, and the delegated directories.",
     .manual = "activity.md",
     .run = run,
 };

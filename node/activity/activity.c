@@ -64,11 +64,17 @@ static void on_stored(void *arg, const struct actor *actor, const struct stored_
         admin_changes_log(actor, c->key, c->old_value, c->value);
 }
 
+static void on_recalled(void *arg, const struct actor *actor)
+{
+    traffic_count_recall(((struct activity *)arg)->traffic, actor != NULL ? actor : actor_self());
+}
+
 struct replica_observer activity_observer(struct activity *a)
 {
     return (struct replica_observer){.answered = on_answered,
                                      .stored = on_stored,
                                      .wants_values = admin_key_is_logged,
+                                     .recalled = on_recalled,
                                      .arg = a};
 }
 

@@ -36,6 +36,7 @@ struct row {
 struct client_row {
     struct row row;
     uint64_t since_us, seen_us, active_us;
+    uint64_t n_recalls;
     struct actor actor;
     struct peer peer;
 };
@@ -225,6 +226,17 @@ void traffic_count(struct traffic *t, const struct actor *actor, struct span key
     pthread_mutex_unlock(&t->lock);
 }
 
+void traffic_count_recall(struct traffic *t, const struct actor *actor)
+{
+    struct client_row *c;
+
+    pthread_mutex_lock(&t->lock);
+    c = use_client(t, actor, actor_id(actor), now_us(t));
+    if (c != NULL)
+        c->n_recalls++;
+    pthread_mutex_unlock(&t->lock);
+}
+
 /* --- reading ---------------------------------------------------------------------------------- */
 
 static struct watched_prefix *find_watch(struct traffic *t, struct span prefix, uint64_t at_us)
@@ -278,6 +290,7 @@ static void add_clients(struct traffic *t, uint64_t at_us, struct json *j)
         field_number(j, "connected_s", (at_us - c->since_us) / 1000000);
         field_number(j, "idle_s", (at_us - c->active_us) / 1000000);
         add_counts(j, c->row.serial, c->row.counts);
+        field_number(j, "recalls", c->n_recalls);
         json_end(j, '}');
     }
     json_end(j, ']');
@@ -311,7 +324,6 @@ void traffic_json(struct traffic *t, const struct span *prefix, struct json *j)
     pthread_mutex_lock(&t->lock);
     at_us = now_us(t);
     w = prefix != NULL ? find_watch(t, *prefix, at_us) : NULL;
-    json_begin(j, '{');
     field_number(j, "monotonic_us", at_us);
     field_flag(
         j, "full",
@@ -320,6 +332,5 @@ void traffic_json(struct traffic *t, const struct span *prefix, struct json *j)
     add_clients(t, at_us, j);
     if (w != NULL)
         add_dirs(t, w, j);
-    json_end(j, '}');
     pthread_mutex_unlock(&t->lock);
 }

@@ -22,10 +22,12 @@ struct traffic_counts {
 void traffic_count(struct traffic *t, const struct actor *actor, struct span key,
                    struct traffic_counts counts);
 
+void traffic_count_recall(struct traffic *t, const struct actor *actor); /* of a delegation */
+
 /* Has the directories below a prefix counted for this long. -EBUSY: too many are; -ENOMEM. */
 int traffic_watch(struct traffic *t, struct span prefix, unsigned seconds);
 bool traffic_is_watched(const struct traffic *t); /* false: traffic_count() ignores the key */
-/* Writes the document of GET /activity. prefix: one that is watched, or NULL. */
+/* Adds the counters of GET /activity to an open object. prefix: one that is watched, or NULL. */
 void traffic_json(struct traffic *t, const struct span *prefix, struct json *j);
 
 #endif

@@ -7,15 +7,53 @@
 #include <string.h>
 
 #include "common/activity/merged_log.h"
+#include "common/base/minmax.h"
 #include "common/base/text.h"
+#include "node/replica/tables/grants.h"
 #include "node/routes/routes.h"
 
 #define WATCH_S_DEFAULT 10U
+#define DELEGATIONS_LEN_MAX (1U << 20) /* of their list */
 #define OVERVIEW_TIMEOUT_MS 3000U
 #define OVERVIEW_RUNS_MAX 50U
 #define OVERVIEW_US (UINT64_C(86400) * 1000000)
 
 /* --- /activity -------------------------------------------------------------------------------- */
+
+struct delegation_list {
+    struct json *j;
+    size_t len_max;
+    uint64_t now_us;
+    bool is_cut;
+};
+
+static void add_delegation(void *arg, const struct granted_dir *g)
+{
+    static const char *const states[] = {
+        [GRANT_HELD] = "held", [GRANT_RECALLED] = "recalled", [GRANT_EXPIRED] = "expired"};
+    struct delegation_list *l = arg;
+
+    l->is_cut = l->j->out->len > l->len_max;
+    if (l->is_cut)
+        return;
+    json_begin(l->j, '{');
+    json_field_key(l->j, "prefix", buf_span(&g->prefix));
+    field_text(l->j, "holder", g->name.text);
+    field_text(l->j, "state", states[g->state]);
+    field_number(l->j, "age_s", (l->now_us - min_u64(l->now_us, g->granted_us)) / 1000000);
+    field_text_if(l->j, "recalled_by", g->recalled_us != 0, g->recaller.text);
+    json_end(l->j, '}');
+}
+
+static void add_delegations(struct service *s, struct json *j)
+{
+    struct delegation_list l = {j, j->out->len + DELEGATIONS_LEN_MAX, clock_now_us(), false};
+
+    field_begin(j, "delegations", '[');
+    grants_each(replica_grants(s->replica), add_delegation, &l);
+    json_end(j, ']');
+    field_flag(j, "more_delegations", l.is_cut);
+}
 
 struct task *activity_begin(struct service *s, struct exchange *x, struct span rest)
 {
@@ -40,8 +78,13 @@ struct task *activity_begin(struct service *s, struct exchange *x, struct span r
     } else if (err < 0) {
         reply_bad_query(x, err, &why);
     } else {
-        traffic_json(s->activity.traffic, p[0].given ? &prefix : NULL,
-                     &(struct json){.out = &text});
+        struct json j = {.out = &text};
+
+        json_begin(&j, '{');
+        traffic_json(s->activity.traffic, p[0].given ? &prefix : NULL, &j);
+        if (!p[0].given && s->replica != NULL)
+            add_delegations(s, &j);
+        json_end(&j, '}');
         (void)reply_json(x, &text);
     }
     query_fini(p, 2);

@@ -232,7 +232,7 @@ static void a_busy_client_keeps_its_row_among_countless_others(void **state)
         traffic_count(t, &other, span_str("x/k"), (struct traffic_counts){.n_requests = 1});
         traffic_count(t, &busy, span_str("a/b/c/k"), (struct traffic_counts){.n_requests = 1});
     }
-    traffic_json(t, &all, &(struct json){.out = &text});
+    traffic_json(t, &all, &(struct json){.out = &text, .depth = 1});
     assert_in_range(text.len, 1, 1 << 20);
     buf_u8(&text, 0);
     assert_non_null(strstr((char *)text.data, "\"full\":true"));

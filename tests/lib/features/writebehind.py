@@ -1,4 +1,5 @@
 """writebehind.py - what the tests of -o writebehind share."""
+import base64
 import collections
 import os
 import re
@@ -22,7 +23,8 @@ def holds(mount, directory=""):
     """Whether this directory of the mount, or one above it, is delegated to it."""
     subdir = ["", *re.findall("subdir=([^,]*)", ",".join(mount.options))][-1]
     key = os.path.normpath(f"./{subdir}/{directory}") + "/"
-    return any(key.startswith(d["prefix"]) and d["state"] == "held" for d in unstored(mount)["delegations"])
+    return any(key.startswith(d.get("prefix") or os.fsdecode(base64.b64decode(d["prefix_base64"])))
+               for d in unstored(mount)["delegations"] if d["state"] == "held")
 
 
 def hold(mount, directory=""):
