@@ -17,7 +17,7 @@
 /* None of these names a file, opens a port, grants a privilege or weakens the fencing. */
 static const char plain_options[] =
     "ro noexec nosuid nodev noatime nosymfollow sync nocto local_lock allow_idmap async_dio hard "
-    "overwrite=atomic overwrite=inplace overwrite=follow";
+    "overwrite=atomic overwrite=inplace overwrite=follow writebehind";
 static const char numeric_options[] =
     "uid gid umask writeback attr_timeout memory max_names max_threads timeout hard lock_lease";
 
@@ -117,9 +117,20 @@ int volume_add_option(char options[VOLUME_OPTIONS_CAP], enum sharing *sharing, c
     return 0;
 }
 
+/* One StorageClass may serve claims of all access modes. */
+static void remove_write_behind(char options[VOLUME_OPTIONS_CAP])
+{
+    static const char option[] = ",writebehind";
+
+    for (char *at; (at = strstr(options, option)) != NULL;)
+        memmove(at, at + strlen(option), strlen(at + strlen(option)) + 1);
+}
+
 void volume_finish_options(char options[VOLUME_OPTIONS_CAP], enum sharing sharing,
                            bool writes_behind)
 {
+    if (sharing != SHARING_SHARED)
+        remove_write_behind(options);
     if (sharing == SHARING_EXCLUSIVE)
         append(options, writes_behind ? "exclusive,writebehind" : "exclusive");
     if (sharing == SHARING_READ_ONLY)

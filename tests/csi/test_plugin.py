@@ -1,5 +1,6 @@
 """test_plugin.py - the node plugin, over its sockets and with real mounts, but without Kubernetes or systemd."""
 import contextlib
+import json
 import os
 import signal
 import socket
@@ -161,6 +162,15 @@ def test_one_worker_at_a_time_has_a_read_write_once_volume(cluster, worker, make
     assert holder()[-1] == "no"
     with refused("FAILED_PRECONDITION: .*ReadWriteOncePod"):
         second.publish("another")
+
+
+def test_workers_share_a_volume_with_write_behind(worker, make_worker):
+    first, second = (Volume(w, MANY, "writebehind").up() for w in (worker, make_worker("w2")))
+    for i in range(20):
+        (first / str(i)).write_text("closed")
+    assert [path.read_text() for path in second.iterdir()] == ["closed"] * 20
+    assert json.loads((first / ".kvfs/status").read_text())["write_behind"] is not None
+    assert (Volume(make_worker("w3"), MANY, "writebehind", "ro").up() / "0").read_text() == "closed"
 
 
 def test_fs_group_is_applied_once(worker):
