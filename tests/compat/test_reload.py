@@ -19,6 +19,7 @@ from cases import with_previous_release
 from data_tenancies import describe_trees
 from failures.outages import await_calls, error_of, opened, proceed, program
 from features.standby import stand_by
+from features.writebehind import contents, hold
 
 LARGE = os.urandom(3 << 20)
 N_ENTRIES = 20
@@ -126,6 +127,17 @@ def test_a_lock_stays_held_and_its_waiter_gets_it_next(old_mount, make_mount, st
     assert waiter.poll() is None
     fcntl.flock(holder, fcntl.LOCK_UN)
     assert waiter.wait(restarts.LIMIT_S) == 0
+
+
+@with_previous_release
+def test_a_write_behind_mount_shares_its_tree_after_the_upgrade(make_old_mount, make_mount):
+    mount = make_old_mount("writebehind")
+    (mount.path / "dir").mkdir()
+    (mount.path / "dir/old").write_text("old")
+    upgrade(mount)
+    other = make_mount("writebehind")
+    (hold(mount, "dir") / "new").write_text("new")
+    assert contents(other.path / "dir") == {"old": b"old", "new": b"new"}
 
 
 @with_previous_release

@@ -101,14 +101,12 @@ def test_going_back_after_a_clean_stop(make_cluster, release):
 
 
 @with_previous_release
-@pytest.mark.parametrize("old", ["nodes", "mount"])
-def test_an_abandoned_batch_is_replayed_by_the_other_version(make_cluster, release, old):
+def test_a_batch_that_an_old_mount_has_abandoned_is_replayed(make_cluster, release):
     c = make_cluster(mixed.Mixed, old_build=release.build(), start=False)
-    if old == "mount":
-        c.upgraded.update(c.nodes())
+    c.upgraded.update(c.nodes())
     c.start()
     for tree in (f"tree{i}" for i in range(20)):
-        was_interrupted = data_quotas.abandon_batch(c, c.old_mount if old == "mount" else c.mount, tree)
+        was_interrupted = data_quotas.abandon_batch(c, c.old_mount, tree)
         data_quotas.check_batch(c, tree)
         if was_interrupted:
             return

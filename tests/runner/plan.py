@@ -23,7 +23,7 @@ SHORT_JOBS = 4  # fewer than of the long tests, because these wait less
 SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", CASES, EXPLORER
 # Each builds the previous release.
 UPGRADES = tuple(f"compat/test_{name}.py"
-                 for name in """upgrade reload* compressed features contention mixed_load new_archives
+                 for name in """upgrade reload* compressed features contention delegations mixed_load new_archives
                                 offsite_backups signed_tombstones tight_disks wait_upgrade""".split())
 ARM64_PACKAGE = "package/test_arm64.py"
 DOWNLOAD = "package/test_release.py"  # it packages the last release too

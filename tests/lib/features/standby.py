@@ -16,8 +16,8 @@ def stand_by(cluster, name, options, prefix=()):
     return mount
 
 
-def refusal(cluster, options):
+def refusal(cluster, options, program=KVFS):
     (cluster.dir / "refused").mkdir(exist_ok=True)
-    done = subprocess.run([KVFS, cluster.config_path, cluster.dir / "refused", "-f", "-o", options],
+    done = subprocess.run([program, cluster.config_path, cluster.dir / "refused", "-f", "-o", options],
                           capture_output=True, text=True, timeout=LIMIT_S, check=False)
     return done.returncode, done.stderr
