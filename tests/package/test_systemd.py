@@ -204,7 +204,9 @@ def test_a_mount_that_is_busy_at_shutdown_is_flushed(kv3, mount_extra):
 @pytest.mark.parametrize("options", ["writebehind", "writebehind,hard,restart,x-systemd.mount-timeout=30"])
 def test_files_that_are_lost_at_shutdown_are_named(machines, kv3, mount_extra, options):
     mount_extra(f"{options},writeback=60")
-    until(kv3, "grep '^kvfs_feed_live 1' /mnt/extra/.kvfs/metrics")  # until then, changes are stored at once
+    # Until the directory is delegated, changes are stored at once.
+    until(kv3, """cd /mnt/extra; for i in 1 2; do touch warm; rm warm; done; grep '"state":"held"' .kvfs/status""")
+    kv3.sh("sync /mnt/extra")
     kv3.sh("echo data >/mnt/extra/lost")
     in_parallel(Container.power_off, [machines["kv1"], machines["kv2"]])
     kv3.power_off()

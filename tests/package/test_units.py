@@ -6,8 +6,9 @@ import subprocess
 
 import pytest
 
-from kvtest import KVFS, ROOT, is_mounted, need_fuse, wait_feed, wait_until
+from kvtest import KVFS, ROOT, is_mounted, need_fuse, wait_until
 from failures.outages import outage
+from features.writebehind import hold
 
 SOURCES = ROOT / "packaging/systemd"
 LIMIT_S = 30
@@ -84,13 +85,12 @@ def test_a_busy_mount_is_unmounted_only_if_it_is_dead(mount):
 @pytest.mark.root
 def test_a_lazy_unmount_does_not_wait_for_the_cluster(cluster, make_mount):
     mount = make_mount("hard", "writebehind", "writeback=600")
-    wait_feed(mount.path, 3)
-    (mount.path / "f").write_text("late")
+    (hold(mount, "d") / "f").write_text("late")
     with outage(cluster):
         subprocess.run([ROOT / "packaging/umount.fuse.kvfs", mount.path, "-l"], check=True, timeout=LIMIT_S)
         assert not is_mounted(mount.path)
     assert mount.proc.wait(LIMIT_S) == 0
-    assert cluster.http("GET", "/kv/f").body == b"late"
+    assert cluster.http("GET", "/kv/d/f").body == b"late"
 
 
 def test_the_drain_finds_a_mount_outside_its_unit(make_mount):

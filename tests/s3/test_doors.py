@@ -9,7 +9,7 @@ import time
 
 from kvtest import Claims, eq, need_fuse, need_root, request, soon, together
 from clusters.s3 import OpenS3, fails, md5_etag, texts
-from features.writebehind import barrier
+from features.writebehind import barrier, hold
 
 ACCESS_ACL, DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"
 CAP_NET_RAW = struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0)
@@ -199,10 +199,11 @@ def write_behind(t, c, s3, _):
     with t.claim("a write-behind mount renames and links files without changing their ETags"), \
             c.mount("behind", ["writebehind", "subdir=box"]) as mount:
         for size in 100, 70_000:
-            path = mount.path / f"behind-{size}"
+            path = hold(mount) / f"behind-{size}"
             path.write_bytes(b"x" * size)
             barrier(mount.path)
             etag = s3.get(f"box/{path.name}").headers["ETag"]
+            hold(mount)
             os.link(path.rename(f"{path}.moved"), f"{path}.linked")
             barrier(mount.path)
             eq(s3.get(f"box/{path.name}.linked").headers["ETag"], etag, f"{size} bytes")
