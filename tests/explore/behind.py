@@ -1,19 +1,17 @@
-"""behind.py - a sequence in which M is a write-behind mount, judged by the contract in docs/guide/writebehind.md.
+"""behind.py - a sequence in which M and N are write-behind mounts of one root. It is judged like any other.
 
-M and the other actors take turns as the tree's only writer. M's turn begins once the feed has told it of their changes,
-and ends with a barrier. Until then only M itself must show what it has done."""
-import contextlib
-import itertools
+Every check of the cluster would recall all delegations. So a mount has a turn of several steps: it first gets the
+buckets delegated, and the checks wait until the turn is over. The next actor then has to recall what it needs."""
 import os
-import pathlib
 
 import checks
-from findings import Finding, Invariant, SequenceOver, require
+from features.writebehind import hold
+from findings import Finding, Invariant, require
+from rig import BUCKETS
 from run import Run, attempt
 from steps import Who
 
-SENTINEL = "pub/sentinel"  # outside of every run's directories
-sentinel_values = (b"%012d" % n for n in itertools.count())
+OTHER = {"M": "N", "N": "M"}
 
 
 def sync_directory(path):
@@ -27,69 +25,57 @@ def sync_directory(path):
 class BehindRun(Run):
     def __init__(self, rig, lag_limit_s):
         super().__init__(rig, lag_limit_s)
-        self.states = []  # in M's turn: the oracle's entries at the last barrier, and after each call since
-        self.has_looked = False  # whether M may have cached something of this run
-
-    def clean_up(self):
-        """The deletes of the cleanup must not conflict with a change of M."""
-        for fd in list(self.fds):
-            with contextlib.suppress(OSError):
-                self.close_fd(fd)
-        attempt("root", sync_directory, self.rig.place("M", ""))
-        super().clean_up()
+        self.holder = "M"  # the mount that has the turn, or gets the next one
+        self.states = []  # in a turn: the oracle's entries at the last barrier, and after each call since
 
     # --- turns ---
 
     def actor(self, who):
-        """Mostly M, so that batches get long."""
-        return who if who == Who("T") else Who("M", who.user)
+        """Mostly the holder, so that batches get long."""
+        return who if who == Who("T") else Who(OTHER[self.holder] if who == Who("N") else self.holder, who.user)
 
     def prepare(self, arguments):
         actor = arguments.get("who") or arguments.get("handle")
-        if self.step.behind or self.step.restart or self.step.name == "kill_during" or actor and actor.mount == "M":
-            self.begin_turn()
-        else:
+        mount = actor and actor.mount
+        if self.step.behind or self.step.restart or self.step.name == "kill_during":
+            mount = "M"
+        elif self.states and mount and mount != self.holder:
+            self.end_turn()  # without a check, so that this step's own calls recall
+            self.holder = OTHER[self.holder]
+            return
+        if self.states and mount != self.holder:
             self.end_turn()
-            self.has_looked |= arguments.get("mount") == "M"
+            self.check()
+        if mount not in OTHER:
+            self.holder = "M"
+        elif not self.states:
+            self.begin_turn(mount)
 
     def counted_as(self):
-        """A call on another mount says nothing about write-behind."""
+        """A call outside of a turn says little about write-behind."""
         return self.step.name + " elsewhere" * ((self.step.races or self.step.evicts) and not self.states)
 
-    def begin_turn(self):
-        if self.states:
-            return
+    def begin_turn(self, mount):
         self.store_all()
         self.check()
-        self.wait_for_feed()
-        if self.has_looked:  # otherwise its caches stay cold
-            checks.mount_catches_up(self, "M")
-            os.listdir(self.rig.place("M", ""))  # a complete root must not hide the internal keys
-        self.old["M"].clear()
-        self.states, self.has_looked = [self.oracle.entries], True
-
-    def wait_for_feed(self):
-        """M caches the sentinel, so it sees the next value only after the reports of all earlier changes."""
-        def read():
-            with contextlib.suppress(FileNotFoundError), open(self.rig.place("M", SENTINEL), "rb") as f:
-                return f.read()
-
-        read()
-        self.rig.http("PUT", SENTINEL, body=(value := next(sentinel_values)))
-        checks.eventually(self, lambda: require(Invariant.LAG, "contents", SENTINEL, read(), value))
+        for bucket in BUCKETS:
+            hold(self.rig.mounts[mount], bucket)
+        os.listdir(self.rig.place(mount, ""))  # a complete root must not hide the internal keys
+        self.holder, self.states = mount, [self.oracle.entries]
 
     def end_turn(self):
-        if self.states:
+        """Closed files need no barrier, but others see an open one only after it."""
+        self.shows_own_changes()
+        if self.unstored or any(handle.mount == self.holder and handle.writable for handle in self.handles):
             self.store_all()
-            self.check()
-            self.states = []
+        self.states = []
 
     # --- barriers ---
 
     def barrier(self, function=sync_directory, key=""):
-        """Calls function(path) on M, which must then have stored everything, also for its open files."""
+        """Calls function(path) on the holder, which must then have stored everything, also for its open files."""
         self.shows_own_changes()
-        result, _ = attempt("root", function, self.rig.place("M", key))
+        result, _ = attempt("root", function, self.rig.place(self.holder, key))
         require(Invariant.RESULT, "result of a barrier", (), result, "ok")
         self.passed_barrier()
 
@@ -119,16 +105,6 @@ class BehindRun(Run):
             if self.states:
                 self.states.append(self.oracle.look())
 
-    def forgive_refusal(self, finding):
-        """M's version of a file that another client has deleted may go on as a conflict copy. The oracle has none."""
-        if self.states and self.handle and finding.got == "ESTALE" and self.is_gone(self.handle):
-            if copies := [name for name in checks.listed(self) if ".conflict-" in name]:
-                written = pathlib.Path(f"/proc/self/fd/{self.handle.twin}").read_bytes()
-                stored = [self.rig.http("GET", name).body for name in copies]
-                require(Invariant.DATA, "conflict copies", copies, stored, [written])
-                raise SequenceOver
-        super().forgive_refusal(finding)
-
     def check(self):
         if len(self.states) > 1:
             self.follow_oracle()
@@ -140,7 +116,8 @@ class BehindRun(Run):
         if len(self.states) > 1:
             keys = list(dict.fromkeys(key for state in self.states for key in state))
             try:
-                checks.shows(lambda key: self.rig.place("M", key), self.states[-1], keys, invariant=Invariant.DATA)
+                checks.shows(lambda key: self.rig.place(self.holder, key), self.states[-1], keys,
+                             invariant=Invariant.DATA)
             except Finding as finding:
-                finding.what += " on M itself"
+                finding.what += f" on {self.holder} itself"
                 raise

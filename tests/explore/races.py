@@ -5,8 +5,10 @@ import os
 
 import checks
 import tree
+from features.writebehind import workplace
 from findings import Finding, Invariant, StepOver, require
 from kvtest import together
+from rig import BUCKETS
 from run import Run, attempt
 from steps import STEPS, Who
 
@@ -79,6 +81,8 @@ def race(x, sequences):
     os.link(x.rig.observer / bystanders[1], x.rig.observer / bystanders[0] / "link")
     untouched = tree.walk(checks.place_in(x.rig.observer), bystanders)
 
+    for mount, bucket in zip("MN", BUCKETS):
+        workplace(x.rig.mounts[mount], bucket)
     racers = [Racer.of(x, mount) for mount in "MN"]
     for error in together(*(lambda r=r, s=s: r.run(s) for r, s in zip(racers, sequences))):
         if error:

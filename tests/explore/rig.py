@@ -5,6 +5,7 @@ import os
 import pathlib
 import subprocess
 import sys
+from unittest import mock
 from urllib.parse import quote
 
 from kvctl import kvctl
@@ -26,10 +27,10 @@ OPTIONS = ["allow_other", "uid=0", "gid=0", "timeout=30"]
 HARD_TIMEOUT_S = 0.5
 HARD = ["hard", "overwrite=follow", f"timeout={HARD_TIMEOUT_S}", "lock_lease=90"]  # of M and N in the mode "hard"
 ROOMY = "--bytes=1T", "--keys=1G"  # the limits of the quotas on all keys and on TEAM
-# M's further options, by mode. In "behind" age never ends a batch, so batches are the same on any machine.
+# Further options of M and N, by mode. In "behind" age never ends a batch, so batches are the same on any machine.
 WRITE_BEHIND = {mode: ["writebehind", f"writeback={age_s}", "lock_lease=3", "attr_timeout=0.3"]
                 for mode, age_s in (("behind", 600), ("behind-eager", 0.005), ("restart-behind", 600),
-                                    ("exclusive-behind", 600))}
+                                    ("exclusive-behind", 600), ("race-behind", 600))}
 RESTARTING = {mode: ["restart", "lock_lease=3"] for mode in ("restart", "restart-behind")}
 EXCLUSIVE = {mode: ["exclusive", "lock_lease=3"] for mode in ("exclusive", "exclusive-behind")}
 
@@ -80,7 +81,8 @@ class Rig(contextlib.ExitStack):
     def start(self):
         c = self.cluster = self.enter_context(Nodes(base_port=PORT, fsync="never", args=["--public", TEAM]))
         c.dir.chmod(0o755)
-        c.start()
+        with mock.patch.dict(os.environ, KVFS_NO_QUIET_TIME="1"):
+            c.start()
         c.create("team", "--prefix", TEAM)
         created = json.loads(kvctl(c, "--json", "token", "create", "s3", "--s3").stdout)
         self.s3 = Client(c.s3_port(2), created["access_key"], created["secret_key"])
@@ -91,11 +93,10 @@ class Rig(contextlib.ExitStack):
         self.kvctl("quota", "set", "/", TEAM, *ROOMY)
         self.proxy = self.enter_context(Proxy(c))
         common = OPTIONS + [f"max_names={MAX_NAMES}"] * self.evicts
-        options = common + HARD * (self.mode == "hard")
+        options = common + HARD * (self.mode == "hard") + WRITE_BEHIND.get(self.mode, [])
         self.mounts = {
             "M": self.enter_context(Mount(self.proxy.config_path, c.dir / "M",
-                                          [*options, *WRITE_BEHIND.get(self.mode, ()),
-                                           *RESTARTING.get(self.mode, ()), *EXCLUSIVE.get(self.mode, ())])),
+                                          [*options, *RESTARTING.get(self.mode, ()), *EXCLUSIVE.get(self.mode, ())])),
             "N": c.mount("N", options),
             "T": c.mount("T", [*common, f"subdir={TEAM}", f"token_file={c.file('team')}"]),
         }

@@ -17,7 +17,8 @@ import steps_mount  # noqa: F401
 import steps_quotas  # noqa: F401
 import steps_restart  # noqa: F401
 from behind import BehindRun
-from findings import SequenceOver
+from features.writebehind import unstored
+from findings import Invariant, SequenceOver, require
 from rig import RESTARTING, WRITE_BEHIND
 from run import Run, tally
 from steps import STEPS, WEIGHT_MIN
@@ -32,14 +33,15 @@ EXTRA_SEQUENCES_MAX = 30  # to reach the main steps
 FOR_WRITES = "open_file", {"who": "M root", "key": 0, "how": "update"}  # Hypothesis may keep an opening without one
 DRAWS_PER_SEQUENCE = 10  # at most
 ON_FILES = "read", "overwrite", "append", "write", "rename", "link", "unlink", "mkdir", "chmod", "lock"
+RACING = "race", "race-behind"
 # By mode: a batch goes on until each of these has succeeded, and fails if one never does.
 MAIN_STEPS = {
     "turns": (*ON_FILES, "http_put", "s3_put", "restore_snapshot", "restore_missing", "kvctl_copy", "kvctl_remove"),
-    "race": ON_FILES,
     "exclusive": (*ON_FILES, "take_over"),
     "hard": ("follow_overwrite", *steps_hard.IN_OUTAGE),
     **dict.fromkeys(WRITE_BEHIND, (*ON_FILES, "barrier", "crash")),
     **dict.fromkeys(RESTARTING, ("link", "lock", "reload", "crash_worker")),
+    **dict.fromkeys(RACING, ON_FILES),
 }
 
 
@@ -77,7 +79,8 @@ class Search:
 
     def unreached(self):
         """Returns the mode's main steps that have not succeeded in this batch."""
-        main_steps = [*MAIN_STEPS[self.rig.mode], *["evict"] * self.rig.evicts]
+        main_steps = [*MAIN_STEPS[self.rig.mode], *["evict"] * self.rig.evicts,
+                      *["recall from M", "recall from N"] * (self.rig.mode in WRITE_BEHIND)]
         return [name for name in main_steps if tally["step", name] == self.tally_before["step", name]]
 
     def progress(self):
@@ -89,12 +92,13 @@ class Search:
 
     @contextlib.contextmanager
     def run(self):
-        kind = BehindRun if self.rig.mode in WRITE_BEHIND else Run
+        kind = BehindRun if self.rig.mode in WRITE_BEHIND.keys() - RACING else Run
         with kind(self.rig, SHRINKING_LAG_LIMIT_S if self.failures else checks.LAG_LIMIT_S) as x:
             self.latest = x
             try:
                 with contextlib.suppress(SequenceOver):
                     yield x
+                self.note_recalls()
             except KeyboardInterrupt:
                 x.pop_all()  # the cluster may be gone, and an error of the cleanup would let Hypothesis go on
                 raise
@@ -102,6 +106,13 @@ class Search:
                 self.began = self.began or time.monotonic()
                 self.failures.append(Failure(error, x.log, json.dumps(x.drawn[len(PLANTING):])))
                 raise
+
+    def note_recalls(self):
+        """The count of a mount begins again when it is killed."""
+        for name in "MN" if self.rig.mode in WRITE_BEHIND else ():
+            status = unstored(self.rig.mounts[name])
+            require(Invariant.DATA, f"conflicts of {name}", (), status["conflicts"], [])
+            tally["step", f"recall from {name}"] += status["n_recalls"] > 0
 
     def take_turns(self, sequence):
         for failure in self.failures:  # what follows a failure need not be run
@@ -119,7 +130,9 @@ class Search:
 
     def is_worth_running(self, drawn_sequences, is_extra):
         names = {name for sequence in drawn_sequences for name, _ in sequence}
-        return min(map(len, drawn_sequences)) >= STEPS_MIN and (not is_extra or names.intersection(self.unreached()))
+        wanted = set(self.unreached())
+        may_help = wanted & names or wanted - STEPS.keys()  # any sequence may recall
+        return min(map(len, drawn_sequences)) >= STEPS_MIN and (not is_extra or may_help)
 
     def explore(self, seed, n_sequences, shrink_s):
         mode = self.rig.mode
@@ -128,17 +141,17 @@ class Search:
         behind = [step for step in STEPS.values() if step.behind]
         if mode in RESTARTING:
             common += [step for step in STEPS.values() if step.restart] * 2
-            behind.remove(STEPS["conflict"])  # after which a reload is refused
         hard = [step for step in STEPS.values() if step.hard]
         racing = [step for step in STEPS.values() if step.races] + evicting
         gentle = [step for step in racing if not step.destroys]
+        pairs = strategies.one_of(strategies.tuples(*[sequences(steps)] * 2) for steps in (racing, gentle))
         function, drawn = {
             "turns": (self.take_turns, sequences(common + evicting)),
             "restart": (self.take_turns, sequences(common + racing)),
             "exclusive": (self.take_turns, sequences(common + racing + [STEPS["take_over"]])),
             "hard": (self.take_turns, sequences(common + hard + evicting)),
             **dict.fromkeys(WRITE_BEHIND, (self.take_turns, sequences(common + behind + racing * 3))),
-            "race": (self.race, strategies.one_of(strategies.tuples(*[sequences(s)] * 2) for s in (racing, gentle))),
+            **dict.fromkeys(RACING, (self.race, pairs)),
         }[mode]
 
         @hypothesis.seed(seed)
@@ -148,14 +161,14 @@ class Search:
                              phases=[hypothesis.Phase.generate, hypothesis.Phase.shrink])
         @hypothesis.given(drawn)
         def holds(example):
-            if self.failures and time.monotonic() > self.began + (0 if mode == "race" else shrink_s):
+            if self.failures and time.monotonic() > self.began + (0 if mode in RACING else shrink_s):
                 raise SearchOver
             if not self.failures:
                 if self.n_sequences >= n_sequences + EXTRA_SEQUENCES_MAX * bool(self.unreached()):
                     raise SearchOver
-                if not self.is_worth_running(example if mode == "race" else [example], self.n_sequences >= n_sequences):
+                if not self.is_worth_running(example if mode in RACING else [example], self.n_sequences >= n_sequences):
                     return
-                if mode != "race" and self.n_sequences >= n_sequences and "write" in self.unreached():
+                if mode not in RACING and self.n_sequences >= n_sequences and "write" in self.unreached():
                     example = [FOR_WRITES, *example]
                 self.n_sequences += 1
             try:

@@ -1,4 +1,4 @@
-"""steps_behind.py - what is new with write-behind: barriers, a crash with unstored changes, and a second writer."""
+"""steps_behind.py - what is new with write-behind: barriers, and a crash with unstored changes."""
 import os
 import select
 import subprocess
@@ -9,8 +9,7 @@ from behind import sync_directory
 from findings import Finding, Invariant, SequenceOver, StepOver, require
 from kvtest import KVFS, STOP_LIMIT_S, Threads
 from run import attempt, tally
-from steps import DATA, FILE, FILE_OR_NEW, Choice, Who, step
-from steps_http import http_put
+from steps import Choice, step
 from steps_mount import kill_and_restart, opened, set_lock, writer
 
 SCRATCH = "pub/scratch"  # outside of every run's directories
@@ -100,40 +99,3 @@ def crash(x, after_requests):
     checks.shows(lambda key: x.rig.place("M", key), found, x.tops, invariant=Invariant.PREFIX)
     tally["step", "crash"] += 1
     raise SequenceOver
-
-
-@step(4, behind=True, key=FILE_OR_NEW, ours=DATA, theirs=DATA, deleting=Choice(False, False, True))
-def conflict(x, key, ours, theirs, deleting):
-    """M changes a name, and HTTP stores it before M's batch. No version is lost, and one barrier says so."""
-    entry = x.oracle.entries.get(key)
-    is_plain = entry is None or entry.number not in x.ever_linked | {handle.number for handle in x.handles}
-    is_deferred = x.rig.mode == "behind" and not any(handle.locks for handle in x.handles)
-    if not is_deferred or not is_plain or deleting and entry is None:
-        raise StepOver
-    x.store_all()
-    x.check()
-    change = os.unlink if deleting else writer(ours, os.O_TRUNC)
-    require(Invariant.RESULT, "result", key, attempt("root", change, x.rig.place("M", key))[0], "ok")
-    x.states = []
-    http_put(x, "admin", key, theirs, None)
-    results = [attempt("root", sync_directory, x.rig.place("M", ""))[0] for _ in range(2)]
-    require(Invariant.RESULT, "results of two barriers", key, results, ["ESTALE", "ok"])
-    copies = [name for name in checks.listed(x) if name.startswith(f"{key}.conflict-")]
-    require(Invariant.DATA, "conflict copies", key, [x.rig.http("GET", name).body for name in copies],
-            [] if deleting else [ours])
-    for name in copies:
-        x.rig.http("DELETE", name)
-
-
-@step(4, behind=True, key=FILE, data=DATA, mode=Choice(0o666, 0o755))
-def merge(x, key, data, mode):
-    """M appends to a file, and another mount changes its mode before M's batch. Both take effect."""
-    entry = x.oracle.entries[key]
-    if entry.links != 1 or any(handle.number == entry.number for handle in x.handles):
-        raise StepOver
-    x.store_all()
-    x.check()
-    x.call(Who("M"), writer(data, os.O_APPEND), key)
-    x.call(Who("N"), lambda path: os.chmod(path, mode), key)
-    require(Invariant.RESULT, "barrier", key, attempt("root", sync_directory, x.rig.place("M", ""))[0], "ok")
-    x.states = []

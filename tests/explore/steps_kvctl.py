@@ -32,7 +32,7 @@ def tar(x, *args, archive=None):
 
 
 def is_held(x):
-    return not {"writebehind", "exclusive"}.isdisjoint(x.rig.mounts["M"].options)
+    return "exclusive" in x.rig.mounts["M"].options
 
 
 def change_tree(x, *args):

@@ -2,8 +2,8 @@
 
 Hypothesis draws sequences of steps (steps.py), and shrinks one that fails. checks.py has the invariants. Needs root.
 
-    EXPLORE_MODE       some of: turns race hard behind behind-eager exclusive exclusive-behind restart restart-behind
-                       With +evict, as in behind+evict, the mounts get max_names=100.
+    EXPLORE_MODE       some of: turns race hard behind behind-eager race-behind exclusive exclusive-behind restart
+                       restart-behind. With +evict, as in behind+evict, the mounts get max_names=100.
     KVTEST_SEED        the seed of the first batch
     EXPLORE_SEQUENCES  the least number of sequences in a batch, for each mode
     EXPLORE_SECONDS    continues with the next seeds for this long
