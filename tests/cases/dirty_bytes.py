@@ -8,7 +8,7 @@ import re
 from common import MIB, end, fresh, needs, put
 
 m, n = fresh()
-metrics = m.parent / ".kvfs/metrics"
+metrics = next(filter(os.path.ismount, m.parents)) / ".kvfs/metrics"
 needs("a kvfs mount", metrics.exists())
 put(m / "image", b"header")
 os.truncate(m / "image", 1024 * MIB)

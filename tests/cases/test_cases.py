@@ -11,6 +11,8 @@ import pytest
 
 import elapsed
 import kvtest
+import platforms
+from features.writebehind import hold
 from ports import free_ports
 from rig import Proxy
 
@@ -42,7 +44,10 @@ def run_case(program, cluster, m, n):
     cluster.dir.chmod(0o755)  # some cases act as other users
     for mount in m, n:
         kvtest.wait_feed(mount.path, cluster.n)  # until then the kernel caches no names
-    variables = {**os.environ, "M": str(m.path), "N": str(n.path), "M_PID": str(m.proc.pid)}
+    top = ""
+    if platforms.NAME == "writebehind" and m in cluster.mounts:  # M defers until the case's first call on N recalls
+        hold(m, top := "top")
+    variables = {**os.environ, "M": str(m.path / top), "N": str(n.path / top), "M_PID": str(m.proc.pid)}
     run = subprocess.run([sys.executable, "-B", program], env=variables, stdin=subprocess.DEVNULL,
                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=LIMIT_S)
     if run.returncode == kvtest.EXIT_SKIPPED:

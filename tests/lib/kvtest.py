@@ -585,7 +585,6 @@ class Cluster:
         self.frozen.discard(i)
 
     def http(self, method, path, body=None, headers=None, node=1, timeout=15, conn=None):
-        platforms.before_looking(self.mounts)
         return request(self.port(node), method, path, body, headers, timeout, self.host(node), conn)
 
     def status(self, i=1):
@@ -651,7 +650,6 @@ class Cluster:
         return Gateway(self.config_path, self.port(9), self.dir / "gateway.log", options)
 
     def mount(self, name="mnt", options=()):
-        platforms.before_looking(self.mounts)
         m = Mount(self.config_path, self.dir / name, options)
         self.mounts.append(m)
         return m

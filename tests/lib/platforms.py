@@ -4,7 +4,7 @@ host         as the user who runs the tests
 container    in a pid namespace of its own, where every caller arrives as pid 0
 user         as an ordinary user, through fusermount3; it may not inspect its callers
 six-nodes    on six nodes with three replicas, wherever a test does not choose the number
-writebehind  with that option, wherever a test does not name its mount"""
+writebehind  with that option on a test's first two mounts, unless it names them; the nodes keep no quiet time"""
 import concurrent.futures
 import ctypes
 import os
@@ -56,6 +56,8 @@ def prepare():
     if NAME == "user":
         open_fuse_to_users()
         os.environ["KVNODE_OPEN"] = "1"  # the nodes are root's
+    if NAME == "writebehind":
+        os.environ["KVFS_NO_QUIET_TIME"] = "1"
 
 
 def open_fuse_to_users():
@@ -97,23 +99,12 @@ def start_as_user(args, config_path, mountpoint, **how):
                                 **{**how, "env": {**os.environ, "TMPDIR": "/tmp"}})
 
 
-def writes_behind(mountpoint):
-    return NAME == "writebehind" and mountpoint.name == "mnt"
-
-
-def before_looking(mounts):
-    """Makes a barrier, for a test that is about to use HTTP or another mount."""
-    for mount in mounts:
-        if mount.proc and writes_behind(mount.path):
-            subprocess.run(["sync", "-d", mount.path], check=True)
-
-
 def start_mount(args, config_path, mountpoint, **how):
     """Returns the Popen of kvfs, which args runs in the foreground."""
     if NAME == "container":
         return start_in_pid_namespace(args, **how)
     if NAME == "user" and args[0].endswith("kvfs"):  # not if the test starts it in a way of its own
         return start_as_user(args, config_path, mountpoint, **how)
-    if writes_behind(mountpoint):
-        args = [*args, "-o", "writebehind,lock_lease=3"]
+    if NAME == "writebehind" and mountpoint.name in ("mnt", "mnt2"):
+        args = [*args, "-o", "writebehind"]
     return subprocess.Popen(args, **how)

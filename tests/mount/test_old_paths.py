@@ -8,7 +8,6 @@ import time
 
 import pytest
 
-import platforms
 from clusters.keys import keys_below
 from failures.outages import outage
 from failures.tripwire import Tripwire
@@ -193,7 +192,6 @@ class TestBind:
         here = make_mount("attr_timeout=0").path
         for i, pause_s in enumerate((0, 0.5)):
             (here / f"app{i}.new").mkdir()
-            platforms.before_looking(cluster.mounts)
             with monkeypatch.context() as patch:
                 patch.chdir(here / f"app{i}.new")
                 (there / f"app{i}.new").rename(there / f"app{i}")

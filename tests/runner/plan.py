@@ -59,7 +59,7 @@ SHORT_SCRIPTS = (
     *mount_tests("""acl basic expiring_files failed_writes files hard_links hard_names http_dates listxattr locks meta
                  mount_options open_flags pid_namespace restore_like_tar restored_attributes scopes
                  snapshot_trees stale_config overwritten tutorial preimages readers uploads writebehind
-                 writebehind_cuts"""),
+                 writebehind_cuts delegations"""),
     *tests_of("s3", "client_quirks doors multipart objects signatures special_files"),
 )
 SHORT = *SHORT_SCRIPTS, *tests_of("compat", "format1_fixtures")
@@ -74,8 +74,8 @@ LONG_UNIT = tuple(f"unit/test_{name}"
 FOR_THREE_NODES = mount_tests("""clocks control expiring_files faults feed gateways lifecycle other_ring patches
                               queued_calls read_one restart scopes sequential shared_locks sleep small_mounts
                               random_reads two_mounts writeback""")
-# They work on one mount, and expect nothing of the cluster that write-behind gives up.
-FOR_ONE_WRITER = mount_tests("basic builds git hard_names http_dates programs sqlite")
+# They expect nothing of the cluster that write-behind gives up.
+FOR_WRITE_BEHIND = CASES, *mount_tests("basic builds git hard_names http_dates programs sqlite")
 # These depend on the private formats of RocksDB, of which other releases of Debian have later versions.
 ROCKSDB_FORMATS = "unit/test_store*", "unit/test_power", *tests_of("node", "doubtful_logs quarantine salvage")
 # These check how the store uses a disk, compare with a local directory, or limit memory, in which tmpfs would count.
@@ -179,8 +179,8 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
                      variables={"KVTEST_DEPLOY": 1}, jobs=1)
     if name == "kubernetes":
         return Phase(name, PLAIN, tests_of("package", "kubernetes"), variables={"KVTEST_DEPLOY": 1}, jobs=1)
-    if name == "writebehind":
-        patterns = FOR_ONE_WRITER
+    if name == "writebehind" and patterns == MOUNT_SUITE:
+        patterns = FOR_WRITE_BEHIND
     excluded = FAULT_RUN, SLOW_LINKS, *(FOR_THREE_NODES if name == "six-nodes" else ())
     return Phase(name, PLAIN, patterns, excluded, with_variables(KVTEST_PLATFORM=name, **variables))
 
@@ -218,7 +218,8 @@ def fresh_seeds(seed, seconds):
           for i, platform in enumerate(("host", "container"))),
         Phase("explore-options", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
               variables={"KVTEST_SEED": seed, "EXPLORE_SECONDS": share // 2, "EXPLORE_SEQUENCES": 20,
-                         "EXPLORE_MODE": "behind behind-eager hard restart restart-behind exclusive exclusive-behind"}),
+                         "EXPLORE_MODE": "behind behind-eager race-behind hard restart restart-behind exclusive "
+                                         "exclusive-behind"}),
         Phase("explore-evict", PLAIN, (EXPLORER,), slowdown=1 + share / 600,
               variables={"KVTEST_SEED": seed, "EXPLORE_SECONDS": share // 4, "EXPLORE_SEQUENCES": 10,
                          "EXPLORE_MODE": "turns+evict race+evict behind+evict restart+evict"}),

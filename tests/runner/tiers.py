@@ -32,7 +32,8 @@ ALWAYS_PLAIN = ("compat/*", "runner/*", "whole/*", "node/test_power_cut.py", "pa
 MAY_TAKE_TIME = FAULT_RUN, "node/test_power_cut.py", "unit/test_power", "compat/*"
 SAMPLES = "lint/test_elapsed.py"  # its texts are meant to be found
 ROLLING_UPGRADES = tests_of("compat", "upgrade reload compressed features wait_upgrade")
-EXPLORER_MODES = {"behind": ("behind", 4), "hard": ("hard", 2), "restart": ("restart", 2),
+EXPLORER_MODES = {"behind": ("behind", 4), "race-behind": ("race-behind", 4),
+                  "hard": ("hard", 2), "restart": ("restart", 2),
                   "exclusive": ("exclusive exclusive-behind", 2), "evict": ("turns+evict", 2)}  # with their sequences
 RECENT_CPU_S = 400  # what the first tier spends on tests of the second, if it runs without that
 
@@ -81,6 +82,7 @@ def second():
         *(Phase(label, PLAIN, (EXPLORER,), variables=with_variables(EXPLORE_MODE=mode, EXPLORE_SEQUENCES=n))
           for label, (mode, n) in EXPLORER_MODES.items()),
         on_platform("container", IN_CONTAINER, KVTEST_SEED=2, EXPLORE_SEQUENCES=3),
+        on_platform("writebehind", (CASES,), PYTEST_ADDOPTS=WITHOUT_SOAK),
         sanitized("asan", ASAN, (FAULT_RUN,)),
         sanitized("tsan", TSAN, (*THREADED, *DRIVER_SLICE)))]
 
