@@ -3,7 +3,7 @@ fuzz_lib = static_library('kvfuzz', 'grammar.c', 'net.c', 'sums.c', '../lib/sim/
   '../lib/models/sparse.c', dependencies: node_core)
 fuzz_targets = [executable('make_seeds', 'make_seeds.c', link_with: fuzz_lib, dependencies: node_core)]
 
-testbed_sources = []
+testbed_sources = ['../lib/unit/warming.c']
 testbed_wraps = []
 patterns = ['lib/testbed/testbed*.c', 'whole/sched/*.c', 'whole/net/*.c']
 foreach entry : run_command(discover, patterns, check: true).stdout().split()

@@ -519,10 +519,10 @@ static void flags_of_another_kind_are_refused(void **state)
     }
 }
 
-static void claims_name_directories_in_the_tree_of_a_journal(void **)
+static void claims_lie_in_the_tree_of_a_journal(void **)
 {
     static const char claims[] = "\5\0\0\0\0\0\0\0\4\0a/d/";
-    /* Counted from the end of the fields: the action, the prefix's length, its start and its end. */
+    /* Counted from the end of the fields: the action, and the length and bytes of the prefix. */
     static const struct {
         size_t back;
         uint8_t byte;
@@ -907,7 +907,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(unknown_kinds_and_surplus_bytes_are_refused, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(flags_of_another_kind_are_refused, setup, teardown),
-        cmocka_unit_test_setup_teardown(claims_name_directories_in_the_tree_of_a_journal, setup, teardown),
+        cmocka_unit_test_setup_teardown(claims_lie_in_the_tree_of_a_journal, setup, teardown),
         cmocka_unit_test_setup_teardown(invalid_keys_are_refused, setup, teardown),
         cmocka_unit_test_setup_teardown(lists_with_an_impossible_limit_are_refused, setup,
                                         teardown),
