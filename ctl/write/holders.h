@@ -1,6 +1,6 @@
 /*
  * holders.h - finds the mounts that count on being the only writers of a tree: exclusive ones, and
- * those with write-behind. Calls block. They return -EBUSY for such a mount, which err then names,
+ * 0.11.0's with write-behind. Calls block. They return -EBUSY for such a mount, which err names,
  * with the way to end it; otherwise 0, or -errno with a text in err.
  */
 #ifndef KVFS_CTL_WRITE_HOLDERS_H

@@ -2,7 +2,7 @@
  * tree_writer.h - the one way in which copy, remove and the restores change a tree
  * (docs/internals/tree-writer.md). It keeps the rules that a node or a mount would:
  *
- *   holders.h       it changes nothing that an exclusive or write-behind mount holds
+ *   holders.h       it changes nothing that an exclusive mount holds
  *   directories.h   it waits for renames, and gives directories the times of its changes
  *   parents.h       missing directories, and ...
  *   heritage.h      ... the members of other tar archives, inherit their rights

@@ -275,7 +275,7 @@ static void make_journals(void)
     };
 
     for (unsigned n = 1; n <= 4; n++) {
-        struct journal_batch batch = {span_str("t/"), 1, mutations, .n = n};
+        struct journal_batch batch = {span_str("t/"), .id = 1, .mutations = mutations, .n = n};
         struct journal_value value;
         struct redo_set set;
         struct value bytes;
