@@ -12,8 +12,10 @@
 #include "tests/whole/pairs/pairs.h"
 #include "tests/whole/report/tally.h"
 
-#define N_MEETINGS 10U
-#define WARMING_FILES_MAX 12U
+#define N_MEETINGS 16U
+#define N_WARMING_FILES 5U
+#define AWAITED_TRIPS 30U
+#define REPLAY_US (20 * VT_S)    /* by when nodes have found an abandoned journal */
 #define LAG_MAX_US (700 * VT_MS) /* of feeds and of ACCEPTs; no timeout is that short */
 
 enum verb { DO_MKDIR, DO_CREATE, DO_RENAME, DO_APPEND };
@@ -26,13 +28,20 @@ struct meeting {
     int rival_result;
 };
 
-/* Holds up the ACCEPTs of one key. */
+/* Holds up the ACCEPTs of one key, or without a key all DELEGATEs. */
 static struct {
     struct key key;
     const struct vt_machine *spared; /* may be NULL */
     struct net_weather weather;
     unsigned n_hits;
 } filter;
+
+static bool is_filtered(const struct message *m)
+{
+    if (filter.key.text[0] == '\0')
+        return m->kind == MSG_DELEGATE;
+    return m->kind == MSG_ACCEPT && span_eq(m->key, span_str(filter.key.text));
+}
 
 static const struct net_weather *pick_weather(const struct vt_machine *server, struct span request,
                                               bool is_request)
@@ -43,8 +52,7 @@ static const struct net_weather *pick_weather(const struct vt_machine *server, s
     size_t len;
 
     for (int i = 0; is_request && server != filter.spared && i < n; i++) {
-        if (message_decode(items[i], &m, &len) == 0 && m.kind == MSG_ACCEPT &&
-            span_eq(m.key, span_str(filter.key.text))) {
+        if (message_decode(items[i], &m, &len) == 0 && is_filtered(&m)) {
             filter.n_hits++;
             return &filter.weather;
         }
@@ -52,7 +60,7 @@ static const struct net_weather *pick_weather(const struct vt_machine *server, s
     return &net_weather;
 }
 
-static void hinder_accepts(struct key key, const struct node *spared, struct net_weather weather)
+static void hinder(struct key key, const struct node *spared, struct net_weather weather)
 {
     filter = (typeof(filter)){key, spared != NULL ? spared->machine : NULL, weather, 0};
     net_local_weather = pick_weather;
@@ -77,13 +85,22 @@ static void write_file(struct program *p, struct key key, const char *text)
     require_success(p, create_file(p, key.text, O_TRUNC, span_str(text)));
 }
 
-/* The nodes may deny it, which changes no result. */
-static void warm_up(const struct meeting *m)
+static void make_file(void *arg)
 {
-    const struct session *s = m->holder->session;
+    static unsigned n_made;
+    const struct meeting *m = arg;
 
-    for (unsigned i = 0; i < WARMING_FILES_MAX && !is_delegated_to(s, m->key.text); i++)
-        write_file(m->holder, key_of("%s/warm%u", m->dir.text, i), "warm");
+    write_file(program_new(m->holder->session), key_of("%s/warm%u", m->dir.text, n_made++), "warm");
+}
+
+/* The nodes may deny it, which changes no result. */
+static void warm_up(struct meeting *m)
+{
+    for (unsigned i = 0; i < N_WARMING_FILES; i++)
+        fork_call(make_file, m);
+    for (unsigned i = 0; i < AWAITED_TRIPS && !is_delegated_to(m->holder->session, m->key.text);
+         i++)
+        vt_sleep(round_trip_us());
 }
 
 static bool reads_as(struct program *p, struct key key, const char *text)
@@ -108,17 +125,26 @@ static bool response_has(struct program *client, struct http_call call, const ch
     return has;
 }
 
+static bool has_text(const struct meeting *m, struct key key, const char *text)
+{
+    return response_has(m->client, (struct http_call){"GET", .key = key.text}, text);
+}
+
 /* --- looking --- */
 
 static void look(struct meeting *m)
 {
     struct key listing = key_of("?prefix=%s/", m->parent.text);
     struct key snapshot = key_of("?snapshot=held%u", m->number);
-    bool is_seen;
+    bool is_minority = chance(400), is_seen;
 
+    if (is_minority)
+        hinder((struct key){""}, node_draw_member(), (struct net_weather){.delay_us = LAG_MAX_US});
     warm_up(m);
+    join_all();
     write_file(m->holder, m->key, "closed");
-    if (chance(300))
+    net_local_weather = NULL;
+    if (is_minority || chance(300))
         is_seen = reads_as(chance(500) ? m->rival : m->client, m->key, "closed");
     else if (chance(500))
         is_seen = response_has(m->client, (struct http_call){"GET", "/kv", .query = listing.text},
@@ -160,7 +186,7 @@ static void run_rival(void *arg)
 static void race(struct meeting *m)
 {
     const struct vt_machine *machine = m->holder->session->seat->machine;
-    uint64_t lag_us = chance(400) ? draw_between(0, LAG_MAX_US) : 0;
+    uint64_t lag_us = chance(300) ? draw_between(0, LAG_MAX_US) : 0;
     struct buf names = {0};
     int result;
 
@@ -172,10 +198,9 @@ static void race(struct meeting *m)
     if (lag_us > 0 || chance(300))
         require_success(m->holder, do_list(m->holder, m->dir.text, &names));
     net_set_stream_lag(machine, lag_us);
-    hinder_accepts(
-        key_of("%s%s", m->key.text, m->verb == DO_MKDIR ? "/" : ""),
-        chance(650) ? node_draw_member() : NULL,
-        (struct net_weather){.delay_us = chance(lag_us > 0 ? 200 : 900) ? LAG_MAX_US : 1});
+    hinder(key_of("%s%s", m->key.text, m->verb == DO_MKDIR ? "/" : ""),
+           chance(750) ? node_draw_member() : NULL,
+           (struct net_weather){.delay_us = chance(lag_us > 0 ? 200 : 900) ? LAG_MAX_US : 1});
     fork_call(run_rival, m);
     stop_hindering();
     warm_up(m);
@@ -210,6 +235,7 @@ static void overwrite_behind_holder(struct meeting *m)
     bool restarts = chance(700);
 
     warm_up(m);
+    join_all();
     write_file(m->holder, m->key, "old");
     require_success(m->holder, do_sync_directory(m->holder, m->dir.text));
     cut_off(seat);
@@ -244,13 +270,14 @@ static void announce_result(void *arg)
 static void crash_holder(struct meeting *m)
 {
     struct session *s = m->holder->session;
-    bool is_announced;
+    bool is_announced, has_result;
 
     warm_up(m);
+    join_all();
     disruption_begin();
-    hinder_accepts(m->key, NULL, (struct net_weather){.delay_us = 1, .lost = 1000});
+    hinder(m->key, NULL, (struct net_weather){.delay_us = 1, .lost = 1000});
     fork_call(announce_result, m);
-    if (chance(600))
+    if (chance(750))
         stop_hindering();
     else
         vt_sleep(draw_between(0, 20 * round_trip_us()));
@@ -259,14 +286,14 @@ static void crash_holder(struct meeting *m)
     join_all();
     session_await_end(s);
     disruption_end();
-    is_announced =
-        response_has(m->client, (struct http_call){"GET", .key = key_of("flag%u", m->number).text},
-                     "done") ||
-        response_has(m->client,
-                     (struct http_call){"GET", .key = key_of("%s/flag", m->dir.text).text}, "done");
-    REQUIRE(ATOMIC, !is_announced || reads_as(m->client, m->key, "result"),
-            "a crash has lost %s, but not a later file", m->key.text);
-    vt_sleep(EPISODE_AFTERMATH_US + VT_S);
+    has_result = has_text(m, m->key, "result");
+    is_announced = has_text(m, key_of("flag%u", m->number), "done") ||
+                   has_text(m, key_of("%s/flag", m->dir.text), "done");
+    REQUIRE(ATOMIC, has_result || !is_announced, "a crash has lost %s, but not a later file",
+            m->key.text);
+    vt_sleep(REPLAY_US);
+    REQUIRE(CONSISTENT, has_text(m, m->key, "result") == has_result,
+            "%s changes after its holder's death, when another client has read it", m->key.text);
 }
 
 /* --- the course --- */

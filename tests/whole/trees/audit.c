@@ -107,7 +107,12 @@ static const struct version *version_after(const struct version *v, unsigned cal
     return v;
 }
 
-/* Only write-behind keeps the contents of files, and new files, in order with other changes. */
+static bool was_closed(const struct version *v)
+{
+    return is_stored(v) || v->may_be_lost;
+}
+
+/* Only write-behind keeps the contents of closed files in order with other changes. */
 static bool is_as_after(const struct tree *t, unsigned place, unsigned call,
                         const struct reading *r, struct observer o)
 {
@@ -115,13 +120,15 @@ static bool is_as_after(const struct tree *t, unsigned place, unsigned call,
     bool is_ordered = mode_is_write_behind(t->area->mode);
     struct choice w = {.of = o};
 
-    if (!is_ordered && name->item != NULL && !is_stored(name->item->attrs) && is_absence(r->err) &&
-        !is_stored(version_after(name->item->attrs, 0)))
+    if (name->item != NULL && is_absence(r->err) &&
+        !was_closed(version_after(name->item->attrs, 0)))
         return true;
     if (!is_ordered || !is_a(name->item, S_IFREG))
         return explains(name->item, o, r->err, buf_span(&r->bytes));
     w.newest = version_after(name->item->data, call + 1);
     w.oldest = version_after(name->item->data, call);
+    while (w.oldest->older != NULL && !was_closed(w.oldest))
+        w.oldest = w.oldest->older;
     return r->err == 0 && choice_has_value(&w, buf_span(&r->bytes));
 }
 

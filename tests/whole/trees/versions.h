@@ -34,6 +34,7 @@ struct version {
     uint64_t withheld_us; /* the start of that overwrite */
     uint64_t stored_us;   /* the cluster is known to have it, or a later one; or VT_NEVER */
     bool is_doubtful;     /* its call has failed, so it may take effect at any time, or never */
+    bool may_be_lost;     /* its file was closed, but its mount may have failed to flush */
     bool is_whole;        /* it owes nothing to the older ones */
     union {
         struct item *item; /* that the name has; NULL: none */
