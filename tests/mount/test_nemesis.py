@@ -203,7 +203,7 @@ class Run:
                        "a snapshot is taken, and a transfer committed")
             wait_until(lambda: self.expirer.kept and self.expirer.expiring and self.uploader.objects, CALLS_LIMIT_S,
                        "keys get an expiry, and an object is uploaded")
-            wait_until(self.writer.has_worked, CALLS_LIMIT_S, "the write-behind mount passes a barrier, and is killed")
+            wait_until(self.writer.has_worked, CALLS_LIMIT_S, "the write-behind mount defers, syncs, and is killed")
         finally:
             for client in self.photographer, self.expirer, self.uploader, self.writer:
                 client.stopping.set()

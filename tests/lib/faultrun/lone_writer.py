@@ -9,7 +9,7 @@ import time
 import zlib
 
 from faultrun.bystanders import SETTLE_LIMIT_S, Bystander
-from features.writebehind import barrier
+from features.writebehind import barrier, unstored
 from kvtest import Mount, eq
 
 FOLDER = "beside-behind/"
@@ -93,7 +93,7 @@ class LoneWriter(Bystander):
         super().__init__(world, seed)
 
     def has_worked(self):
-        return self.counts["barriers"] and self.counts["kills"] or not self.thread.running()
+        return all(self.counts[what] for what in ("barriers", "kills", "deferred")) or not self.thread.running()
 
     def work(self, _):
         """The mount would die with the thread that has started it."""
@@ -157,6 +157,7 @@ class LoneWriter(Bystander):
         else:
             life.change(os.link if kind == "link" and name not in files else os.rename, rng.choice(files), name)
         self.counts["changes"] += 1
+        self.counts["deferred"] += unstored(self.mount)["n_keys"] > 0
 
     def may_make_barrier(self):
         """One that fails loses nothing: the mount keeps its batches."""
