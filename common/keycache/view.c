@@ -228,6 +228,10 @@ struct need view_list(struct keycache *kc, const struct list_args *args, struct 
         calls_are_moving(kc, args->prefix, true))
         return NEED(CLUSTER);
     dir = trie_find(kc, args->prefix, &known);
+    /* A lookup has asked the cluster, and may have found the directory before the feed. */
+    if (dir == NULL && known == KNOWN_ABSENT && kc->opts.defers_changes &&
+        delegations_cover(kc, args->prefix, FOR_READING) == 0)
+        return NEED(CLUSTER);
     if (dir == NULL)
         return known == KNOWN_ABSENT ? NEED(NOTHING) : NEED_OF(LISTING, args->prefix);
     buf_add_span(&w.key, args->prefix);

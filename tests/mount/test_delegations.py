@@ -13,6 +13,7 @@ from clusters.disks import SmallDiskCluster
 from clusters.networked import CLIENT, NetworkedCluster
 from clusters.s3 import OpenS3
 from clusters.tokens import TokenCluster
+from features.late_feed import late_mount
 from features.writebehind import barrier, contents, hold, holds, peek, unstored
 from host.files import append
 from host.users import ALICE, acting_as, failure
@@ -52,14 +53,17 @@ def assert_no_conflicts(*mounts):
 
 
 def test_every_client_sees_what_the_holder_has_closed(cluster, a, b, mount):
-    """Each mount has cached the directory before."""
+    """Each mount has cached the directory before. Its listing may lag, but only a recall can bring the new name."""
+    def once_listed(directory):
+        return wait_until(lambda: "new" in os.listdir(directory), EVENT_LIMIT_S, "the new name shows") and b"closed"
+
     s3 = cluster.s3()
     readers = {
         "write-behind": lambda d: (b.path / d / "f").read_bytes(),
         "ordinary": lambda d: (mount.path / d / "f").read_bytes(),
         "new-name": lambda d: (mount.path / d / "new").read_bytes(),
-        "listing": lambda d: "new" in os.listdir(mount.path / d) and b"closed",
-        "write-behind-listing": lambda d: "new" in os.listdir(b.path / d) and b"closed",
+        "listing": lambda d: once_listed(mount.path / d),
+        "write-behind-listing": lambda d: once_listed(b.path / d),
         "http": lambda d: cluster.http("GET", f"/kv/{d}/f").body,
         "http-listing": lambda d: b"/new" in cluster.http("GET", f"/kv?prefix={d}").body and b"closed",
         "s3-get": lambda d: s3.get(f"{d}/f").body,
@@ -77,6 +81,15 @@ def test_every_client_sees_what_the_holder_has_closed(cluster, a, b, mount):
         (b.path / d / "f").write_bytes(b"the reply")
         assert (here / "f").read_bytes() == b"the reply", d
     assert_no_conflicts(a, b)
+
+
+def test_a_new_directory_has_its_files_before_the_feed_reports_them(cluster, stack):
+    late = late_mount(cluster, stack, *BEHIND)
+    for i in range(5):
+        hold(late, "top")
+        assert len(os.listdir(late.path / "top")) == i
+        cluster.http("PUT", f"/kv/top/{i}/f", b"v")
+        assert os.listdir(late.path / f"top/{i}") == ["f"]
 
 
 def test_each_race_has_one_winner(a, b, mount):
