@@ -12,7 +12,7 @@ from report import counted
 from trial import COUNT, Trial, reporting_failure
 from workers import End, Worker, call_all, run_workers
 
-CLIENTS = (1, 8, 32)
+CLIENTS = (1, 2, 8, 32)
 BUSY_PROCESSES = 4
 QUIET_PAUSE_S = 0.05
 SETTLE_S = 2  # how long a wrong result may be that of a cache, or of a write that is still on its way
@@ -162,5 +162,5 @@ def clients(t: Trial) -> None:
     """The key comes first, while only one mount follows its changes."""
     if t.box.endpoint:
         compare_and_swap(t, t.box.endpoint[0])
-    if t.box.mount_command and not t.box.writes_behind:  # such a mount allows no other
+    if t.box.mount_command:
         Mounts(t).measure()

@@ -66,6 +66,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--rate", type=positive, default=0, metavar="MBIT",
         help="put the mount and each replica on a link of so many Mbit/s in each direction")
     add("--spinning", action="store_true", help="give each replica a simulated spinning disk")
+    add("--alone", action="store_true", help="run small and tree without a second mount")
     add("--timeout", type=positive, metavar="S", help="limit for one group on one system")
     add("--dir", type=Path, default="/var/tmp", help="where data goes (default: %(default)s)")
     add("--build", action="append", default=[], metavar="[COMMIT=]DIR",
@@ -138,7 +139,7 @@ def measure(name: str, systems: dict[str, System], args: argparse.Namespace,
     if args.short:
         sizes, rounds = replace(SHORT, slices=sizes.slices), 1
     sizes = replace(sizes, seconds=args.seconds or sizes.seconds, slices=args.slices or sizes.slices,
-                    delay_ms=args.delay, rate_mbit=args.rate, spinning=args.spinning)
+                    delay_ms=args.delay, rate_mbit=args.rate, spinning=args.spinning, is_alone=args.alone)
     outcomes: dict[str, list[Outcome]] = {system: [] for system in systems}
     order = [system for system in systems if group.needs in systems[system].features]
     for n in range(args.rounds or rounds):

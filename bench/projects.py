@@ -16,20 +16,25 @@ program: $(OBJECTS)
 NPM_INSTALL = "npm install --offline --no-audit --no-fund --no-update-notifier"
 
 
-def make(t: Trial) -> None:
-    """The program prints the sum of its parts' numbers."""
+def write_c_project(t: Trial, directory: str) -> range:
+    """The program prints the sum of its parts' numbers, which are returned."""
     parts = range(1, t.sizes.tree_files // 25)
-    project = t.box.mkdir("mnt/project")
+    t.box.mkdir(directory)
     for n in parts:
-        t.box.write(f"mnt/project/part{n}.h", f"int part{n}(void);")
-        t.box.write(f"mnt/project/part{n}.c", f'#include "part{n}.h"', f"int part{n}(void) {{ return {n}; }}")
+        t.box.write(f"{directory}/part{n}.h", f"int part{n}(void);")
+        t.box.write(f"{directory}/part{n}.c", f'#include "part{n}.h"', f"int part{n}(void) {{ return {n}; }}")
     total = " + ".join(f"part{n}()" for n in parts)
-    t.box.write("mnt/project/main.c", "#include <stdio.h>", *(f'#include "part{n}.h"' for n in parts),
+    t.box.write(f"{directory}/main.c", "#include <stdio.h>", *(f'#include "part{n}.h"' for n in parts),
                 f'int main(void) {{ printf("%d", {total}); }}')
-    t.box.write("mnt/project/Makefile", MAKEFILE)
+    t.box.write(f"{directory}/Makefile", MAKEFILE)
+    return parts
+
+
+def make(t: Trial) -> None:
+    parts = write_c_project(t, f"{t.directory}/project")
     t.barrier()
     t.shell(f"make, {len(parts) + 1} C files", "make -C project", writes=True)
-    expect(run(project / "program") == str(sum(parts)), "the built program")
+    expect(run(t.box.dir / t.directory / "project/program") == str(sum(parts)), "the built program")
 
 
 def package(name: str) -> Iterator[tuple[str, bytes]]:
@@ -46,8 +51,8 @@ def npm_install(t: Trial) -> None:
     tarballs = {f"bench-{n}": t.box.dir / f"bench-{n}.tgz" for n in range(max(2, t.sizes.tree_files // 50))}
     for name, path in tarballs.items():
         write_archive(path, package(name), compressed=True)
-    application = t.box.mkdir("mnt/application")
-    t.box.write("mnt/application/package.json",
+    application = t.box.mkdir(f"{t.directory}/application")
+    t.box.write(f"{t.directory}/application/package.json",
                 json.dumps({"dependencies": {name: f"file:{path}" for name, path in tarballs.items()}}))
     run("sh", "-c", NPM_INSTALL, cwd=t.box.write("package.json", "{}").parent)  # so that npm itself is cached
     t.barrier()

@@ -8,7 +8,7 @@ from sandbox import run
 from trial import Trial
 
 ARCHIVE_TIME = 1_700_000_000
-UNTAR = "tar --no-same-owner -xf ../tree.tar"
+UNTAR = "tar --no-same-owner -xf ~/tree.tar"
 GIT_COMMIT = "cd linux && git init -q && git add . && git -c user.name=bench -c user.email= commit -qm tree"
 
 

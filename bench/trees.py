@@ -13,8 +13,7 @@ N_WRITERS = 16
 
 
 def has_kvctl(t: Trial) -> bool:
-    """kvctl changes no tree that a write-behind mount holds."""
-    return (t.box.dir / "kvctl").exists() and not t.box.writes_behind
+    return (t.box.dir / "kvctl").exists()
 
 
 def make_source(t: Trial, count: int) -> str:

@@ -37,6 +37,7 @@ class Sizes:
     keys: tuple[int, ...]
     pgbench_scale: int
     store_gib: tuple[int, int]
+    is_alone: bool = False  # whether `small` and `tree` do without a second mount
     slices: int = 1  # how often a trial measures each row that can be repeated
     delay_ms: float = 0  # added to the round trip between clients and servers
     rate_mbit: int = 0  # of each machine's link; 0 is unlimited
@@ -66,6 +67,7 @@ class Trial:
     sizes: Sizes
     shared: Path  # the load generators, and input files that all trials use
     strict_rate: bool = False  # for limit_rate(), from the end of unlimited() on
+    directory: str = "mnt"  # where shell() and fsbench() work, from the sandbox's directory
 
     def record(self, row: str, unit: str, value: float, before_barrier: float | None = None) -> None:
         """Reports a figure, and ends the turn. More is better only if the unit ends in /s or is SHARE_OF_LINK.
@@ -112,12 +114,12 @@ class Trial:
         """Adds a line to the failures below the table, for something that a row has counted."""
         print(json.dumps({"note": text}), flush=True)
 
-    def barrier(self) -> float:
+    def barrier(self, mount: Path | None = None) -> float:
         """Has a write-behind mount store all its changes. Returns the seconds that this took."""
         if not self.box.writes_behind:
             return 0
         began = time.perf_counter()
-        fd = os.open(self.box.mount, os.O_RDONLY)
+        fd = os.open(mount or self.box.mount, os.O_RDONLY)
         try:
             os.fsync(fd)
         finally:
@@ -145,12 +147,13 @@ class Trial:
 
     def shell(self, row: str, command: str, *, writes: bool, until_return: bool = False) -> None:
         """Times one run of a command in the mount."""
-        self.time(row, lambda _: run("sh", "-c", command, cwd=self.box.mount), 1,
+        self.time(row, lambda _: run("sh", "-c", command, cwd=self.box.dir / self.directory), 1,
                   writes=writes, until_return=until_return)
 
     def fsbench(self, directory: str, operation: str, threads: int, count: int) -> Load:
         flags = ["--barrier"] if self.box.writes_behind and operation not in READING else []
-        return self.load("fsbench", *flags, self.box.mkdir(f"mnt/{directory}"), operation, threads, count)
+        return self.load("fsbench", *flags, self.box.mkdir(f"{self.directory}/{directory}"),
+                         operation, threads, count)
 
     def kvbench(self, method: str, connections: int, keys: int) -> Load:
         assert self.box.endpoint
