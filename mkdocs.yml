@@ -79,6 +79,7 @@ nav:
       - internals/exclusive.md
       - internals/failover.md
       - internals/cache-coherence.md
+      - internals/delegations.md
       - internals/journal.md
       - internals/restart.md
       - internals/mount-heuristics.md

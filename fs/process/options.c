@@ -526,12 +526,12 @@ static const struct cli_option writing[] = {
              "uploads over HTTP and S3."},
     {.name = "writebehind", .set = set_switch, BOOL(asks.writebehind),
      .help = "Return from changes at once, and [flush them in order](../guide/writebehind.md) in "
-             "the background. Use it only if this mount is the only writer of its directory tree.",
+             "the background. That applies in each directory while this mount uses it alone.",
      .details = "Changes are flushed in batches, within about `writeback` seconds. `close` flushes "
                 "nothing; `fsync` of any file or directory waits for all earlier changes. A crash "
-                "loses the latest changes, but keeps all changes up to some point in time. Implies "
-                "`nocto` and `overwrite=inplace`. A second such mount of an overlapping tree is "
-                "refused."},
+                "loses the latest changes, but keeps all changes up to some point in time. Any "
+                "number of such mounts can share a tree: another client's access makes this mount "
+                "flush."},
     {0},
 };
 
@@ -547,8 +547,8 @@ static const struct cli_option caching[] = {
      .field = CLI_FIELD(struct options, attr_timeout_s, double), .max = 86400, .preset = "1",
      .help = "Kernel cache timeout for directory attributes. 0 also disables the mount's "
              "[metadata cache](../guide/caching.md).",
-     .details = "With `writebehind` it also applies to file attributes, which may then be this "
-                "old."},
+     .details = "With `writebehind` it also applies to the attributes of files in delegated "
+                "directories, which may then be this old."},
     {.name = "memory", .value = "SIZE", .set = set_memory,
      .fallback = "that of the machine or cgroup",
      .help = "Size the caches and buffers for [this much memory](hardware.md#small-machines), "
@@ -665,7 +665,7 @@ static int apply_writebehind(struct options *o, struct err *err)
     const struct contrary_option contrary[] = {
         {o->attr_timeout_s == 0, "attr_timeout=0", "it needs the change feed and the caches"},
         {o->read_one, "read=one", "its changes rest on what it has read"},
-        {o->asks.cto, "cto", "close does not store a file, and open trusts the cache"},
+        {o->asks.cto, "cto", "close does not store a file"},
         {o->asks.atomic, "overwrite=atomic", "it stores all changes in the order of their calls"},
         {o->flags & MS_RDONLY, "ro", "there is nothing to write; nocto caches as much"},
         {o->flags & MS_SYNCHRONOUS, "sync", "each write would wait for the cluster"},

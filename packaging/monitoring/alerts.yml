@@ -177,4 +177,4 @@ groups:
         expr: increase(kvfs_conflicts_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: Another client writes the tree of a write-behind mount. Its .kvfs/status names the files.
+          summary: A write-behind mount flushed late, after another client had changed its files. Its .kvfs/status names them.

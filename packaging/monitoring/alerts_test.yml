@@ -304,7 +304,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: kvfs, severity: warning}
             exp_annotations:
-              summary: Another client writes the tree of a write-behind mount. Its .kvfs/status names the files.
+              summary: A write-behind mount flushed late, after another client had changed its files. Its .kvfs/status names them.
 
   - interval: 1m
     input_series:
