@@ -28,41 +28,49 @@ struct meeting {
     int rival_result;
 };
 
-/* Holds up the ACCEPTs of one key, or without a key all DELEGATEs. */
-static struct {
-    struct key key;
+/* Holds up some requests. */
+static struct filter {
+    struct key key;                  /* its ACCEPTs; may be empty */
+    bool hits_claims;                /* all DELEGATEs */
     const struct vt_machine *spared; /* may be NULL */
-    struct net_weather weather;
-    unsigned n_hits;
+    uint64_t delay_us;               /* VT_NEVER: they are lost */
+    unsigned n_accepts;
 } filter;
 
-static bool is_filtered(const struct message *m)
-{
-    if (filter.key.text[0] == '\0')
-        return m->kind == MSG_DELEGATE;
-    return m->kind == MSG_ACCEPT && span_eq(m->key, span_str(filter.key.text));
-}
-
-static const struct net_weather *pick_weather(const struct vt_machine *server, struct span request,
-                                              bool is_request)
+static bool is_filtered(struct span request)
 {
     struct span items[BATCH_ITEMS_MAX] = {request};
     int n = batch_frame_detect(request) ? batch_frame_decode(request, items) : 1;
+    bool is_hit = false;
     struct message m;
     size_t len;
 
-    for (int i = 0; is_request && server != filter.spared && i < n; i++) {
-        if (message_decode(items[i], &m, &len) == 0 && is_filtered(&m)) {
-            filter.n_hits++;
-            return &filter.weather;
-        }
+    for (int i = 0; i < n && message_decode(items[i], &m, &len) == 0; i++) {
+        bool is_accept = m.kind == MSG_ACCEPT && span_eq(m.key, span_str(filter.key.text));
+
+        filter.n_accepts += is_accept;
+        is_hit |= is_accept || (m.kind == MSG_DELEGATE && filter.hits_claims);
     }
+    return is_hit;
+}
+
+/* Runs in the request's own thread. */
+static const struct net_weather *pick_weather(const struct vt_machine *server, struct span request,
+                                              bool is_request)
+{
+    static const struct net_weather loss = {.lost = 1000};
+
+    if (!is_request || !is_filtered(request) || server == filter.spared)
+        return &net_weather;
+    if (filter.delay_us == VT_NEVER)
+        return &loss;
+    vt_sleep(filter.delay_us);
     return &net_weather;
 }
 
-static void hinder(struct key key, const struct node *spared, struct net_weather weather)
+static void hinder(struct filter f)
 {
-    filter = (typeof(filter)){key, spared != NULL ? spared->machine : NULL, weather, 0};
+    filter = f;
     net_local_weather = pick_weather;
 }
 
@@ -74,7 +82,7 @@ static uint64_t round_trip_us(void)
 /* Returns when those ACCEPTs have been sent, or will not be. */
 static void stop_hindering(void)
 {
-    for (uint64_t until_us = vt_now() + 3 * VT_S; filter.n_hits == 0 && vt_now() < until_us;)
+    for (uint64_t until_us = vt_now() + 3 * VT_S; filter.n_accepts == 0 && vt_now() < until_us;)
         vt_sleep(round_trip_us());
     vt_sleep(round_trip_us());
     net_local_weather = NULL;
@@ -139,7 +147,7 @@ static void look(struct meeting *m)
     bool is_minority = chance(400), is_seen;
 
     if (is_minority)
-        hinder((struct key){""}, node_draw_member(), (struct net_weather){.delay_us = LAG_MAX_US});
+        hinder((struct filter){.hits_claims = true, node_draw_member()->machine, LAG_MAX_US});
     warm_up(m);
     join_all();
     write_file(m->holder, m->key, "closed");
@@ -198,9 +206,10 @@ static void race(struct meeting *m)
     if (lag_us > 0 || chance(300))
         require_success(m->holder, do_list(m->holder, m->dir.text, &names));
     net_set_stream_lag(machine, lag_us);
-    hinder(key_of("%s%s", m->key.text, m->verb == DO_MKDIR ? "/" : ""),
-           chance(750) ? node_draw_member() : NULL,
-           (struct net_weather){.delay_us = chance(lag_us > 0 ? 200 : 900) ? LAG_MAX_US : 1});
+    hinder((struct filter){
+        key_of("%s%s", m->key.text, m->verb == DO_MKDIR ? "/" : ""),
+        .spared = chance(750) ? node_draw_member()->machine : NULL,
+        .delay_us = chance(lag_us > 0 ? 200 : 900) ? draw_between(LAG_MAX_US / 2, LAG_MAX_US) : 0});
     fork_call(run_rival, m);
     stop_hindering();
     warm_up(m);
@@ -255,6 +264,49 @@ static void overwrite_behind_holder(struct meeting *m)
     vt_sleep(EPISODE_AFTERMATH_US + VT_S);
 }
 
+static bool has_file_with(const struct meeting *m, const char *text)
+{
+    struct buf names = {0};
+    bool has = false;
+
+    require_success(m->rival, do_list(m->rival, m->dir.text, &names));
+    for (size_t at = 0; !has && at < names.len; at += strlen((const char *)names.data + at) + 1)
+        has = has_text(m, key_of("%s/%s", m->dir.text, names.data + at), text);
+    buf_fini(&names);
+    return has;
+}
+
+/* writebehind.md: "a collision leaves a conflict copy, and fails the next barrier". */
+static void collide_with_holder(struct meeting *m)
+{
+    struct seat *seat = m->holder->session->seat;
+    bool collides;
+    int err;
+
+    warm_up(m);
+    join_all();
+    if (chance(500)) {
+        write_file(m->holder, m->key, "old");
+        require_success(m->holder, do_sync_directory(m->holder, m->dir.text));
+    }
+    require_success(m->holder, create_file(m->holder, m->key.text, chance(500) ? O_TRUNC : O_APPEND,
+                                           span_str("late")));
+    cut_off(seat);
+    collides = !has_text(m, m->key, "late") && chance(800);
+    if (collides)
+        put_value(m->key, span_str("new"));
+    reconnect(seat);
+    vt_sleep(EPISODE_AFTERMATH_US + VT_S);
+    m->holder->step_us = vt_now();
+    err = do_sync_directory(m->holder, m->dir.text);
+    REQUIRE(DURABLE, (err < 0) == collides, "the barrier after %s collision on %s returns %d",
+            collides ? "a" : "no", m->key.text, err);
+    await_caches();
+    REQUIRE(SAFE_TO_SHARE,
+            has_file_with(m, "late") && (!collides || reads_as(m->client, m->key, "new")),
+            "%s has lost one of two versions", m->key.text);
+}
+
 static void announce_result(void *arg)
 {
     const struct meeting *m = arg;
@@ -275,7 +327,9 @@ static void crash_holder(struct meeting *m)
     warm_up(m);
     join_all();
     disruption_begin();
-    hinder(m->key, NULL, (struct net_weather){.delay_us = 1, .lost = 1000});
+    hinder((struct filter){m->key, .hits_claims = chance(700), .delay_us = VT_NEVER});
+    if (filter.hits_claims) /* so the delegation expires before the journal counts as abandoned */
+        vt_sleep(draw_between(VT_S, DELEGATION_USABLE_US));
     fork_call(announce_result, m);
     if (chance(750))
         stop_hindering();
@@ -304,6 +358,7 @@ static const struct kind {
 } kinds[] = {
     {"pairs: a look into a delegation", look},
     {"pairs: a race for a delegation", race},
+    {"pairs: a collision with a holder", collide_with_holder},
     {"pairs: a holder that is cut off", overwrite_behind_holder},
     {"pairs: a holder that crashes", crash_holder},
 };
@@ -323,11 +378,11 @@ void meet_in_delegations(struct program *checker)
         require_success(checker, do_mkdir(checker, m->parent.text));
         require_success(checker, do_mkdir(checker, m->dir.text));
     }
-    vt_sleep(4 * VT_S); /* beyond the quiet time */
-    for (unsigned i = 0; i < N_MEETINGS; i++) {
+    vt_sleep(4 * VT_S);                         /* beyond the quiet time */
+    for (unsigned i = 0; i < N_MEETINGS; i++) { /* the last three kinds come once, in that order */
         unsigned n_left = N_MEETINGS - i;
         const struct kind *k =
-            &kinds[n_left <= 2 ? 4 - n_left : chance(world.has_quiet_time ? 300 : 800)];
+            &kinds[n_left <= 3 ? 5 - n_left : chance(world.has_quiet_time ? 300 : 800)];
 
         all[i].holder->step_us = all[i].rival->step_us = all[i].client->step_us = vt_now();
         k->run(&all[i]);
