@@ -33,6 +33,7 @@ EXTRA_SEQUENCES_MAX = 30  # to reach the main steps
 FOR_WRITES = "open_file", {"who": "M root", "key": 0, "how": "update"}  # Hypothesis may keep an opening without one
 DRAWS_PER_SEQUENCE = 10  # at most
 ON_FILES = "read", "overwrite", "append", "write", "rename", "link", "unlink", "mkdir", "chmod", "lock"
+RECALLS = "recall from M", "recall from N"  # counted like steps
 RACING = "race", "race-behind"
 # By mode: a batch goes on until each of these has succeeded, and fails if one never does.
 MAIN_STEPS = {
@@ -80,7 +81,7 @@ class Search:
     def unreached(self):
         """Returns the mode's main steps that have not succeeded in this batch."""
         main_steps = [*MAIN_STEPS[self.rig.mode], *["evict"] * self.rig.evicts,
-                      *["recall from M", "recall from N"] * (self.rig.mode in WRITE_BEHIND)]
+                      *RECALLS * (self.rig.mode in WRITE_BEHIND)]
         return [name for name in main_steps if tally["step", name] == self.tally_before["step", name]]
 
     def progress(self):

@@ -15,13 +15,14 @@ def test_a_deleted_file_excuses_only_estale(result, is_forgiven):
     assert limits.file_is_gone(run, Finding(Invariant.RESULT, "result", (), result)) == is_forgiven
 
 
-@pytest.mark.parametrize("mode, broken", [("turns", "link"), ("behind", "rename"), ("hard", "mkdir_in_outage")])
+@pytest.mark.parametrize("mode, broken", [("turns", "link"), ("behind", "rename"), ("behind", "recall from N"),
+                                          ("hard", "mkdir_in_outage")])
 def test_a_batch_fails_if_a_main_step_never_succeeds(monkeypatch, mode, broken):
     pytest.importorskip("hypothesis")
     import search
 
     def take_all_but_one(self, sequence):
-        search.tally.update(("step", name) for name in search.STEPS if name != broken)
+        search.tally.update(("step", name) for name in (*search.STEPS, *search.RECALLS) if name != broken)
 
     monkeypatch.setattr(search, "EXTRA_SEQUENCES_MAX", 2)
     monkeypatch.setattr(search.Search, "take_turns", take_all_but_one)
