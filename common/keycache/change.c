@@ -334,7 +334,8 @@ static bool count_movable(const struct trie_node *n, size_t room, size_t *n_keys
 {
     const struct record *rec = node_record(n, n->known);
 
-    if (rec != NULL ? rec->links.role != LINK_NONE : n->known != KNOWN_ENTRY || n->entry->group != 0)
+    if (rec != NULL ? rec->links.role != LINK_NONE
+                    : n->known != KNOWN_ENTRY || n->entry->group != 0)
         return false;
     if ((node_is_dir(n) && !n->complete) || ++*n_keys > DEFERRED_MOVE_KEYS_MAX)
         return false;

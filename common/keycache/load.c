@@ -251,7 +251,8 @@ void load_moved(struct keycache *kc, const struct move_args *args, struct direct
     const struct span markers[] = {args->from, args->to};
     bool is_known = err == 0 && m.from != NULL && m.to != NULL && m.begun > kc->reset &&
                     m.from->touched < m.begun && m.to->touched < m.begun &&
-                    was_held_since(kc, args->from, m.begun) && was_held_since(kc, args->to, m.begun);
+                    was_held_since(kc, args->from, m.begun) &&
+                    was_held_since(kc, args->to, m.begun);
 
     if (is_known)
         trie_move(kc, m.from, m.to);

@@ -63,7 +63,7 @@ static void stop_tree_hold(void *arg)
     tree_hold_stop(&s->hold, stop_feeding, s);
 }
 
-/* Stops the file locks, the tree's hold and the change feed, which share one I/O thread, in turn. */
+/* Stops the file locks, the tree's hold and the change feed, which share one I/O thread. */
 static void stop_guests(void *feeding, void (*idle)(void *arg), void *idle_arg)
 {
     struct server *s = container_of(feeding, struct server, feeding);

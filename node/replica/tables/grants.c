@@ -246,7 +246,8 @@ static size_t find_own_locked(const struct grants *t, const struct requester *by
     return is_at_locked(t, i, prefix) && is_own(t->at[i], by) ? i : t->n;
 }
 
-static enum claim_state renew_locked(struct grants *t, struct granted_dir *g, const struct requester *by)
+static enum claim_state renew_locked(struct grants *t, struct granted_dir *g,
+                                     const struct requester *by)
 {
     if (g->epoch < by->epoch)
         recall_locked(t, g, &(struct requester){0});

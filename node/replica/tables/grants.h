@@ -41,7 +41,8 @@ struct requester {
 };
 
 /* Tells the holder. is_new: of the first time. Called under the mutex. */
-typedef void recall_fn(void *arg, const struct granted_dir *g, const struct requester *by, bool is_new);
+typedef void recall_fn(void *arg, const struct granted_dir *g, const struct requester *by,
+                       bool is_new);
 
 struct grants *grants_new(struct clock *clock, recall_fn *recall, void *arg); /* or NULL */
 void grants_free(struct grants *t);                                           /* accepts NULL */
@@ -85,6 +86,7 @@ struct grant_counts {
 struct grant_counts grants_counts(struct grants *t);
 bool grants_predate(struct grants *t, uint32_t epoch); /* true if any is of an earlier one */
 /* In the order of their prefixes, under the mutex. */
-void grants_each(struct grants *t, void (*visit)(void *arg, const struct granted_dir *g), void *arg);
+void grants_each(struct grants *t, void (*visit)(void *arg, const struct granted_dir *g),
+                 void *arg);
 
 #endif
