@@ -8,11 +8,13 @@ import shutil
 import signal
 import subprocess
 import tempfile
+import types
 
 import grpc
 import pytest
 from google.protobuf import descriptor_pb2, message_factory
 
+from features.writebehind import hold
 from kvctl import kvctl
 from kvtest import KVFS, ROOT, wait_until
 
@@ -208,6 +210,11 @@ class Volume:
 
     def target(self, pod="p"):
         return self.worker.pod_dir(pod) / f"volumes/kubernetes.io~csi/{self.handle}/mount"
+
+    def hold(self):
+        """Returns the target, once a close there no longer waits for the cluster."""
+        return hold(types.SimpleNamespace(path=self.target(), options=[f"subdir=volumes/{self.handle}"],
+                                          status=lambda: json.loads((self.target() / ".kvfs/status").read_text())))
 
     def _fields(self, group="", **fields):
         mount = {"options": [option.encode() for option in self.options], "group": str(group).encode()}

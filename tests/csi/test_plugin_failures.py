@@ -184,8 +184,9 @@ def test_a_reader_loses_nothing(worker):
 
 def test_a_flush_that_fails_between_two_calls_fails_the_next(cluster, worker):
     volume = Volume(worker, ONCE)
-    with open(volume.up() / "report", "wb", buffering=0) as file:
-        worker.restart("--timeout", "2")
+    volume.up()
+    worker.restart("--timeout", "2")
+    with open(volume.hold() / "report", "wb", buffering=0) as file:
         file.write(b"first half")
         os.fsync(file.fileno())
         family = family_of(volume)
@@ -236,8 +237,9 @@ def test_a_target_without_its_mount_takes_no_data(worker):
 
 def test_no_call_waits_for_an_outage(cluster, worker):
     volume, late = Volume(worker, ONCE), Volume(worker, ONCE, handle="b")
-    with open(volume.up() / "f", "wb", buffering=0) as file:
-        worker.restart("--timeout", "2")
+    volume.up()
+    worker.restart("--timeout", "2")
+    with open(volume.hold() / "f", "wb", buffering=0) as file:
         file.write(b"before ")
         os.fsync(file.fileno())
         cluster.sigstop(1)
