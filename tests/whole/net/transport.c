@@ -176,6 +176,11 @@ static void request_connect(struct request *rq, struct net_request request)
     char headers[HEADERS_LEN_MAX];
 
     request.headers = identification(rq->client->credentials, headers, sizeof(headers));
+    if (rq->stream != NULL && rq->stream->is_of_mount) { /* only such feeds carry recalls */
+        size_t len = strlen(headers);
+
+        (void)snprintf(headers + len, sizeof(headers) - len, MOUNT_STREAM_HEADER ": 1\n");
+    }
     rq->connection = connection_new(&request);
     rq->connection->is_stream = rq->stream != NULL;
     rq->connection->is_feed = rq->stream != NULL && rq->stream->is_of_mount;
