@@ -4,6 +4,7 @@
 #include "common/proto/rename_note.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include "common/proto/key_class.h"
 #include "common/proto/links.h"
@@ -59,6 +60,22 @@ void notes_add_forward(struct buf *notes, uint64_t file, struct span to, struct 
 {
     note_add(notes, &(struct note){.kind = NOTE_FORWARD, .file = file, .key = to});
     add_lasting(notes, older, FORWARDS_MAX - 1);
+}
+
+void notes_drop_forwards(struct buf *notes, uint64_t file)
+{
+    struct cursor c = cursor_of(buf_span(notes));
+    size_t whole_len = notes->len, at = 0;
+    struct note n;
+
+    for (notes->len = 0; note_next(&c, &n); at = whole_len - cursor_left(&c)) {
+        size_t len = whole_len - cursor_left(&c) - at;
+
+        if (n.kind == NOTE_FORWARD && n.file == file)
+            continue;
+        memmove(notes->data + notes->len, notes->data + at, len);
+        notes->len += len;
+    }
 }
 
 static bool has_sound_key(const struct note *n)

@@ -41,6 +41,8 @@ void note_add(struct buf *notes, const struct note *n);
 void notes_add_intent(struct buf *notes, struct rename_ref ref, const struct effect *effect);
 /* Appends a forward and then the `older` notes, without the forwards that no longer fit. */
 void notes_add_forward(struct buf *notes, uint64_t file, struct span to, struct span older);
+/* Removes the forwards of this file from a sound list. */
+void notes_drop_forwards(struct buf *notes, uint64_t file);
 /* False at the end of the list, and if it is malformed: c->err is set then. */
 bool note_next(struct cursor *c, struct note *out);
 unsigned notes_count(struct span notes, enum note_kind kind);

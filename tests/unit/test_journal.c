@@ -344,6 +344,12 @@ static void a_rename_leaves_a_forward(void **state)
     store_and_begin(r);
     assert_true(record_forward(look(r, "t/a"), file, &to));
     assert_true(span_eq(to, span_str("t/b")));
+    erase(r, "t/b");
+    put(r, "t/a", "1")->after.rdev = file;
+    store_and_begin(r);
+    erase(r, "t/a");
+    store_and_begin(r);
+    assert_false(record_forward(look(r, "t/a"), file, &to)); /* or two would form a circle */
 }
 
 static void an_alias_leads_to_its_home(void **state)

@@ -181,6 +181,12 @@ static int change_edit(void *ctx, const struct record *cur, struct value cur_val
     /* The forward lets other mounts' writers follow a file that moves to another key. */
     if (arrival != NULL && !record_is_alias(&t->rd->after))
         notes_add_forward(next->notes, t->rd->base.identity, arrival->rd->key, cur->notes);
+    else
+        buf_add_span(next->notes, cur->notes);
+    /* Once a file that has come back is deleted, its old forward would lead in a circle. */
+    if (!redo_deletes(t->rd) && !record_is_alias(&t->rd->after))
+        notes_drop_forwards(next->notes, record_file_id(&t->rd->after));
+    next->replaces_notes = true;
     return next->notes->err;
 }
 
