@@ -10,7 +10,7 @@
 #define MOVE_KEYS 64U                     /* that a move counts as at least */
 #define RATE_FIRST ((size_t)1 << 20)      /* bytes per second, until a batch has shown better */
 #define RATE_MIN ((size_t)64 << 10)
-#define AGE_LIMIT_MIN_US 100000U          /* so that changes merge while a batch is stored */
+#define AGE_LIMIT_MIN_US 100000U /* so that changes merge while a batch is stored */
 
 struct change_batch *batches_oldest(const struct keycache *kc)
 {
@@ -25,11 +25,11 @@ bool batches_has_room(struct keycache *kc)
 {
     const struct change_batch *b = batches_oldest(kc);
 
-    return b == NULL || (kc->status.err == 0 && kc->status.n_keys < KEYCACHE_UNSTORED_KEYS_MAX &&
-                         kc->status.memory_bytes < kc->bytes_per_second &&
-                         !is_resynchronizing(kc) &&
-                         batches_now_us(kc) <
-                             b->born_us + max_u64(2000ULL * kc->opts.delay_ms, AGE_LIMIT_MIN_US));
+    return b == NULL ||
+           (kc->status.err == 0 && kc->status.n_keys < KEYCACHE_UNSTORED_KEYS_MAX &&
+            kc->status.memory_bytes < kc->bytes_per_second && !is_resynchronizing(kc) &&
+            batches_now_us(kc) <
+                b->born_us + max_u64(2000ULL * kc->opts.delay_ms, AGE_LIMIT_MIN_US));
 }
 
 static struct change_batch *batch_add(struct keycache *kc)

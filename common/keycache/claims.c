@@ -119,7 +119,7 @@ static void review_guards(struct keycache *kc, uint64_t now_us)
 
 static struct delegation *find_claimed(struct keycache *kc, uint64_t serial)
 {
-    EACH_DELEGATION (d, kc)
+    FOR_EACH_DELEGATION (d, kc)
         if (d->serial == serial)
             return d;
     return NULL;
@@ -346,7 +346,7 @@ static void send_claims(struct keycache *kc, struct delegation *wanted)
 {
     struct buf claims = {0};
 
-    EACH_DELEGATION (d, kc)
+    FOR_EACH_DELEGATION (d, kc)
         if (d->state != DELEGATION_WANTED && !d->is_forsaken)
             claim_add(&claims, (struct claim){d->serial, buf_span(&d->prefix)});
     kc->delegations.renew_us = batches_now_us(kc) + RENEW_US;
@@ -423,7 +423,7 @@ static void return_if_flushed(struct keycache *kc, struct delegation *d)
 
 static struct delegation *find_in_state(struct keycache *kc, enum delegation_state state)
 {
-    EACH_DELEGATION (d, kc)
+    FOR_EACH_DELEGATION (d, kc)
         if (d->state == state)
             return d;
     return NULL;
@@ -431,7 +431,7 @@ static struct delegation *find_in_state(struct keycache *kc, enum delegation_sta
 
 static bool has_claims(struct keycache *kc)
 {
-    EACH_DELEGATION (d, kc)
+    FOR_EACH_DELEGATION (d, kc)
         if (d->state != DELEGATION_WANTED)
             return true;
     return false;
@@ -476,12 +476,12 @@ void claims_run(struct keycache *kc)
     }
     if (has_guards(t))
         review_guards(kc, now_us);
-    EACH_DELEGATION (d, kc)
+    FOR_EACH_DELEGATION (d, kc)
         review_delegation(kc, d, now_us);
     granted = find_in_state(kc, DELEGATION_GRANTED);
     if (granted != NULL && feed_has_caught_up(kc))
         delegation_hold(kc, granted);
-    EACH_DELEGATION (d, kc)
+    FOR_EACH_DELEGATION (d, kc)
         return_if_flushed(kc, d);
     if (!has_claims(kc))
         release_guards(kc, UNGUARDED);

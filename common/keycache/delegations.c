@@ -35,7 +35,7 @@ void delegation_free(struct keycache *kc, struct delegation *d)
 
 void delegations_fini(struct keycache *kc)
 {
-    EACH_DELEGATION (d, kc)
+    FOR_EACH_DELEGATION (d, kc)
         delegation_free(kc, d);
     for (unsigned i = 0; i < RECALLERS_KEPT; i++)
         buf_fini(&kc->delegations.recallers[i].name);
@@ -46,7 +46,7 @@ void delegations_fini(struct keycache *kc)
 
 struct delegation *delegations_find(struct keycache *kc, struct span prefix)
 {
-    EACH_DELEGATION (d, kc)
+    FOR_EACH_DELEGATION (d, kc)
         if (span_eq(buf_span(&d->prefix), prefix))
             return d;
     return NULL;
@@ -102,7 +102,7 @@ static void want(struct keycache *kc, struct span prefix)
     struct delegations *t = &kc->delegations;
     struct delegation *wanted;
 
-    EACH_DELEGATION (d, kc)
+    FOR_EACH_DELEGATION (d, kc)
         if (span_has_prefix(prefix, buf_span(&d->prefix)) &&
             (d->state != DELEGATION_RETURNING || prefix.len == d->prefix.len))
             return;
@@ -180,7 +180,7 @@ void delegation_hold(struct keycache *kc, struct delegation *d)
     d->held = ++kc->clock;
     d->used_us = batches_now_us(kc);
     kc->status.n_grants++;
-    EACH_DELEGATION (below, kc) {
+    FOR_EACH_DELEGATION (below, kc) {
         if (below == d || !span_has_prefix(buf_span(&below->prefix), buf_span(&d->prefix)))
             continue;
         if (below->state == DELEGATION_HELD)
@@ -247,7 +247,7 @@ void delegations_note_recaller(struct keycache *kc, struct span name)
 void keycache_each_delegation(struct keycache *kc, delegation_fn *visit, void *arg)
 {
     pthread_mutex_lock(&kc->lock);
-    EACH_DELEGATION (d, kc)
+    FOR_EACH_DELEGATION (d, kc)
         if (d->state == DELEGATION_HELD || (d->state == DELEGATION_RETURNING && d->batch != 0))
             visit(arg, buf_span(&d->prefix), d->state == DELEGATION_RETURNING);
     pthread_mutex_unlock(&kc->lock);

@@ -34,7 +34,7 @@ struct delegation {
     uint64_t serial; /* as in struct claim; 0 while it is only wanted */
     uint64_t held;   /* since when, by the cache's clock */
     uint64_t used_us;
-    uint64_t batch;   /* the last that must be stored before it is returned */
+    uint64_t batch; /* the last that must be stored before it is returned */
     bool is_recalled;
     bool is_forsaken; /* it is renewed no more */
 };
@@ -82,10 +82,12 @@ struct delegations {
 };
 
 /* d may be freed meanwhile. */
-#define EACH_DELEGATION(d, kc)                                                                     \
-    for (struct delegation *d, *at_ = container_of((kc)->delegations.all.next, typeof(*d), link);  \
+/* NOLINTBEGIN(bugprone-macro-parentheses): it declares d */
+#define FOR_EACH_DELEGATION(d, kc)                                                                 \
+    for (struct delegation * d, *at_ = container_of((kc)->delegations.all.next, typeof(*d), link); \
          &(d = at_)->link != &(kc)->delegations.all &&                                             \
          (at_ = container_of(d->link.next, typeof(*d), link));)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 /* --- delegations.c --- */
 

@@ -170,8 +170,8 @@ struct keycache {
     struct list batches;       /* oldest first */
     struct change_batch *open; /* the last of them, if it takes changes */
     uint64_t last_serial, stored_serial, awaited_serial;
-    uint64_t cleared_serial;   /* the journal is done with this batch too */
-    size_t bytes_per_second;   /* that batches have been seen to take from memory */
+    uint64_t cleared_serial; /* the journal is done with this batch too */
+    size_t bytes_per_second; /* that batches have been seen to take from memory */
     struct change_batch
         *storing; /* the one that `op` is about; it leaves `batches` once it is applied */
     struct op *op;
@@ -307,7 +307,7 @@ struct need change_link(struct keycache *kc, const struct link_args *args,
                         struct write_result *out);
 struct need change_move(struct keycache *kc, const struct move_args *args);
 
-uint64_t keycache_random(struct keycache *kc); /* never 0 */
+uint64_t keycache_random(struct keycache *kc);       /* never 0 */
 uint64_t keycache_writer(const struct keycache *kc); /* for key_of_journal() */
 bool keycache_covers(const struct keycache *kc, struct span key);
 bool keycache_has_changes(struct keycache *kc, struct span key, bool or_below);

@@ -129,9 +129,9 @@ struct keycache_status {
     uint64_t n_keys, n_bytes, age_us; /* of the changes that are not stored; the oldest one's age */
     uint64_t memory_bytes;            /* the part of n_bytes that is not staged on the replicas */
     uint64_t clean_bytes;
-    uint64_t n_batches, n_barriers, n_conflicts; /* since the start */
+    uint64_t n_batches, n_barriers, n_conflicts;       /* since the start */
     uint64_t n_grants, n_denials, n_recalls, n_lapses; /* of delegations, likewise */
-    int err;                                     /* of the last try to store; 0: it has succeeded */
+    int err; /* of the last try to store; 0: it has succeeded */
     struct err why;
 };
 

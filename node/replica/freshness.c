@@ -1,6 +1,12 @@
-/* freshness.c - exchanges marks with the peers, and has a reverted store reopened. */
-#include "node/replica/freshness.h"
-
+/*
+ * freshness.c - the replica's exchange of marks (marks.h) in HELLO, and whether it may serve.
+ *
+ *   CHECKING --> FRESH      every peer has confirmed this start, or cannot be asked
+ *       '----------'--> REVERTED, until the replica is opened again and recovers
+ *
+ * A copy of a store may run beside the real node. So a process neither tells its marks nor takes a
+ * new incarnation until a peer has reached it, which shows that it has the member's address.
+ */
 #include <string.h>
 
 #include "common/base/log.h"

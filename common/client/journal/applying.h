@@ -23,10 +23,10 @@ enum phase {
 struct task {
     struct applying *a;
     const struct redo *rd;
-    enum phase phase;    /* in which its next step is due */
-    uint64_t begun_us;   /* its last step */
-    bool occupied;       /* a marker with another client's keys below it */
-    bool has_twin;       /* it stores a renamed file, which the old key has kept too */
+    enum phase phase;  /* in which its next step is due */
+    uint64_t begun_us; /* its last step */
+    bool occupied;     /* a marker with another client's keys below it */
+    bool has_twin;     /* it stores a renamed file, which the old key has kept too */
     enum copy_kind copy_kind;
     struct buf key;         /* of its conflict copy; in a survey, the last one that was listed */
     struct overlay overlay; /* the value of the copy ... */

@@ -100,7 +100,7 @@ static bool is_own(const struct granted_dir *g, const struct requester *by)
 
 /* Returns the outermost that others hold at or above the key, or NULL. */
 static struct granted_dir *find_above_locked(const struct grants *t, const struct requester *by,
-                                       struct span key)
+                                             struct span key)
 {
     for (size_t len = 1; len <= min_u64(key.len, CLAIM_PREFIX_LEN_MAX); len++) {
         struct span dir = span_of(key.data, len);
@@ -114,7 +114,7 @@ static struct granted_dir *find_above_locked(const struct grants *t, const struc
 
 /* Returns the first that others hold from this place on, while they begin with the prefix. */
 static struct granted_dir *find_below_locked(const struct grants *t, const struct requester *by,
-                                       struct span prefix, size_t i)
+                                             struct span prefix, size_t i)
 {
     for (; i < t->n && span_has_prefix(buf_span(&t->at[i]->prefix), prefix); i++)
         if (!is_own(t->at[i], by))
@@ -220,12 +220,12 @@ int grants_take(struct grants *t, const struct requester *by, struct claim claim
     if (g == NULL)
         return err;
     *g = (struct granted_dir){.holder = by->holder,
-                        .serial = claim.serial,
-                        .epoch = by->epoch,
-                        .granted_us = now_us(t),
-                        .expiry_us = now_us(t) + DELEGATION_EXPIRY_US,
-                        .actor = actor_id(actor_of(by)),
-                        .name = actor_name(actor_of(by))};
+                              .serial = claim.serial,
+                              .epoch = by->epoch,
+                              .granted_us = now_us(t),
+                              .expiry_us = now_us(t) + DELEGATION_EXPIRY_US,
+                              .actor = actor_id(actor_of(by)),
+                              .name = actor_name(actor_of(by))};
     memcpy(g->token, actor_of(by)->token, sizeof(g->token));
     if (buf_set(&g->prefix, claim.prefix) == 0 && buf_set(&g->journal, journal) == 0) {
         pthread_mutex_lock(&t->lock);

@@ -80,7 +80,7 @@ void grants_drop_expired(struct grants *t, uint64_t holder, struct span journal)
 /* --- status --- */
 
 struct grant_counts {
-    uint64_t n_held;                         /* in any state */
+    uint64_t n_held;                           /* in any state */
     uint64_t n_granted, n_recalled, n_expired; /* since the start */
 };
 struct grant_counts grants_counts(struct grants *t);

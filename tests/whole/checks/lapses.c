@@ -143,9 +143,9 @@ bool is_delegated_to(const struct session *s, const char *key)
 {
     if (s->deferring.cache == NULL)
         return false;
-    EACH_DELEGATION(d, s->deferring.cache)
-    if (d->state == DELEGATION_HELD && span_has_prefix(span_str(key), buf_span(&d->prefix)))
-        return true;
+    FOR_EACH_DELEGATION (d, s->deferring.cache)
+        if (d->state == DELEGATION_HELD && span_has_prefix(span_str(key), buf_span(&d->prefix)))
+            return true;
     return false;
 }
 

@@ -1,5 +1,5 @@
 /* headroom.c - refuses the copies of a snapshot once little room is left. */
-#include "node/replica/tables/headroom.h"
+#include "node/replica/headroom.h"
 
 #include <errno.h>
 

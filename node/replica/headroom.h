@@ -1,6 +1,6 @@
 /* headroom.h - the last room on the disk, which a new snapshot leaves to clients. Any thread. */
-#ifndef KVFS_NODE_REPLICA_TABLES_HEADROOM_H
-#define KVFS_NODE_REPLICA_TABLES_HEADROOM_H
+#ifndef KVFS_NODE_REPLICA_HEADROOM_H
+#define KVFS_NODE_REPLICA_HEADROOM_H
 
 #include "node/replica/replica.h"
 
