@@ -42,8 +42,12 @@ static bool is_stray(struct fs *fs, const struct entry *e)
 {
     struct found known =
         inode_attrs_at(fs->inodes, e->key, key_is_marker(e->key) ? INODE_DIR : INODE_FILE);
+    /* A deferred change gets another version when it is stored, but keeps its times. */
+    bool is_deferred = fs->policy.defers_changes && e->rdev != 0 && known.meta.ino == e->rdev &&
+                       known.meta.ctime_ns == e->ctime_ns;
 
-    return (known.facts & FOUND_NAMED_HERE) && ballot_cmp(known.version, e->version) == 0;
+    return (known.facts & FOUND_NAMED_HERE) &&
+           (is_deferred || ballot_cmp(known.version, e->version) == 0);
 }
 
 static uint64_t file_of(const struct entry *e)

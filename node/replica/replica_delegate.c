@@ -87,9 +87,12 @@ static int refuse_in_grace(struct replica_request *rq, int err)
     return request_fail(rq, err, "starting: write-behind mounts may have to flush first");
 }
 
+/* Only admins may know the cluster's clients. */
 static int refuse_for(struct replica_request *rq, int err, const struct actor_text *holder)
 {
     rq->awaits_recall = true;
+    if (!requester_of(rq).is_trusted)
+        return request_fail(rq, err, "waiting for a write-behind mount to flush");
     return request_fail(rq, err, "waiting for the write-behind mount %s to flush", holder->text);
 }
 

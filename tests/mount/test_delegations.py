@@ -190,6 +190,50 @@ def test_a_paused_holder_costs_no_error_and_overwrites_nothing(a, make_mount, ti
     assert contents(there) == contents(here) == {"both": b"theirs", copy.name: b"late", "mine": b"late"}
 
 
+def private_directory(a):
+    """Returns a delegated directory that only its parent's mode protects. It has the file "old"."""
+    (a.path / "p").mkdir(0o700)
+    (hold(a, "p/d") / "old").write_text("old")
+    barrier(a.path)
+    return hold(a, "p/d")
+
+
+def readable_by_all(root):
+    def search(directory):
+        for path in directory.iterdir():
+            if path.stat().st_mode & 0o004:
+                yield from search(path) if path.is_dir() else [path.name]
+
+    return list(search(root))
+
+
+@pytest.mark.parametrize("name", ["moved", "p"], ids=["renamed", "removed"])
+def test_late_files_stay_below_their_private_directory(a, make_mount, name):
+    here, other = private_directory(a), make_mount("attr_timeout=0").path
+    (here / "sub").mkdir()
+    for file in "f", "sub/g":
+        (here / file).write_text("late")
+    with a.frozen():
+        (other / "p").rename(other / name) if name != "p" else shutil.rmtree(other / "p")
+    barrier(a.path)
+    soon(lambda: ({path for path, data in contents(other).items() if data == b"late"}, readable_by_all(other)),
+         ({f"{name}/d/f", f"{name}/d/sub/g"}, []))
+
+
+@pytest.mark.parametrize("ours", ["rm old", "mv old new", "echo more >>old"])
+@pytest.mark.parametrize("theirs", ["mv p moved", "chmod 600 p/d/old; chmod 755 p"])
+def test_a_late_change_of_a_moved_or_closed_file_is_reported_and_exposes_nothing(a, make_mount, ours, theirs):
+    here, other = private_directory(a), make_mount("attr_timeout=0").path
+    subprocess.run(ours, shell=True, cwd=here, check=True)
+    with a.frozen():
+        subprocess.run(theirs, shell=True, cwd=other, check=True)
+    assert failure(barrier, a.path) == "ESTALE"
+    files = contents(other)
+    assert [data for path, data in files.items() if path.endswith("/old")] == [b"old"]
+    assert len({(other / path).stat().st_ino for path in files}) == len(files) == (1 if ours == "rm old" else 2)
+    assert readable_by_all(other) == []
+
+
 def test_an_idle_mount_that_has_run_find_recalls_nothing(cluster, a, mount):
     for i, j in itertools.product(range(8), range(4)):
         cluster.http("PUT", f"/kv/top/tree/{i}/{j}", b"v")

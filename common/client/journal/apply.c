@@ -108,12 +108,26 @@ static struct task *arrival_of(const struct task *t)
     return place != 0 && &t->a->tasks[place - 1] != t ? &t->a->tasks[place - 1] : NULL;
 }
 
+/* True if another client has renamed what the writer deletes, which therefore still exists. */
+static bool has_escaped(const struct task *t, const struct record *theirs)
+{
+    const struct mutation *m = t->rd->report;
+    const struct task *arrival = arrival_of(t);
+    struct span to;
+
+    return m != NULL && redo_deletes(t->rd) && record_is_live(m->before) &&
+           !record_is_recent(theirs, redo_id(t->a->set, t->rd)) && !record_is_live(theirs) &&
+           record_forward(theirs, record_file_id(m->before), &to) &&
+           (arrival == NULL || !span_eq(to, arrival->rd->key));
+}
+
 /* Call with the record that has made a conflict of t. */
 static void note_twin(const struct task *t, const struct record *theirs)
 {
     struct task *arrival = arrival_of(t);
+    bool has_stayed = record_is_live(theirs) && record_file_id(theirs) == t->rd->base.identity;
 
-    if (arrival != NULL && record_is_live(theirs) && record_file_id(theirs) == t->rd->base.identity)
+    if (arrival != NULL && (has_stayed || has_escaped(t, theirs)))
         arrival->has_twin = true;
 }
 
@@ -192,7 +206,7 @@ static int change_edit(void *ctx, const struct record *cur, struct value cur_val
 
 static void take_verdict(struct task *t, const struct record *rec)
 {
-    enum mutation_outcome outcome = evaluate(t, rec);
+    enum mutation_outcome outcome = has_escaped(t, rec) ? MUTATION_SKIPPED : evaluate(t, rec);
     struct mutation *m = t->rd->report;
 
     if (outcome == MUTATION_SKIPPED || outcome == MUTATION_COPIED)
@@ -393,6 +407,7 @@ static void applying_finish(struct job *job, int err)
     op_end_now(a->renewal);
     for (size_t i = 0; a->tasks != NULL && i < a->set->n; i++) {
         buf_fini(&a->tasks[i].key);
+        buf_fini(&a->tasks[i].attrs);
         overlay_fini(&a->tasks[i].overlay);
     }
     free(a->tasks);

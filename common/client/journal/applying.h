@@ -29,6 +29,7 @@ struct task {
     bool has_twin;     /* it stores a renamed file, which the old key has kept too */
     enum copy_kind copy_kind;
     struct buf key;         /* of its conflict copy; in a survey, the last one that was listed */
+    struct buf attrs;       /* of the copy */
     struct overlay overlay; /* the value of the copy ... */
     struct patch patch;     /* ... as a patch */
 };

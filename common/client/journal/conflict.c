@@ -5,8 +5,11 @@
  * to it, or the new name if we have renamed it. Names and numbers derive from the change's id, so
  * all appliers make the same file.
  */
+#include <sys/stat.h>
+
 #include "common/base/hash.h"
 #include "common/client/journal/applying.h"
+#include "common/proto/attrs/acl.h"
 #include "common/proto/rename_note.h"
 #include "common/proto/roots.h"
 
@@ -14,6 +17,18 @@
 static uint64_t derived_id(const struct task *t)
 {
     return hash_fmix64(redo_id(t->a->set, t->rd)) | 1;
+}
+
+/* The other client may have narrowed the rights to the old contents, or removed their directory. */
+static int make_private(struct task *t, struct record *rec)
+{
+    if (S_ISLNK(rec->mode))
+        return 0;
+    rec->mode &= S_IFMT | S_IRWXU;
+    if (buf_set(&t->attrs, rec->attrs) == 0)
+        acl_apply_mode(&t->attrs, rec->mode);
+    rec->attrs = buf_span(&t->attrs);
+    return t->attrs.err;
 }
 
 /* --- copies --- */
@@ -27,7 +42,7 @@ static bool needs_base(const struct redo *rd)
 static int copy_edit(void *ctx, const struct record *cur, struct value cur_value,
                      struct draft *next)
 {
-    const struct task *t = ctx;
+    struct task *t = ctx;
 
     (void)cur_value;
     if (t->a->cleared || record_is_live(cur) || record_is_recent(cur, redo_id(t->a->set, t->rd)))
@@ -39,7 +54,7 @@ static int copy_edit(void *ctx, const struct record *cur, struct value cur_value
     next->rec.links = (struct links){0};
     next->rec.generation = derived_id(t);
     next->rec.rdev = record_renumbered(&next->rec, derived_id(t));
-    return 0;
+    return make_private(t, &next->rec);
 }
 
 static void on_copied(void *arg, struct write_result *res)
@@ -108,7 +123,7 @@ struct op *conflict_copy(struct task *t, enum copy_kind kind, struct window_slot
 static int renumber_edit(void *ctx, const struct record *cur, struct value cur_value,
                          struct draft *next)
 {
-    const struct task *t = ctx;
+    struct task *t = ctx;
 
     (void)cur_value;
     if (!record_is_live(cur) || cur->links.role != LINK_NONE ||
@@ -116,7 +131,7 @@ static int renumber_edit(void *ctx, const struct record *cur, struct value cur_v
         return -EALREADY;
     next->same_value = true;
     next->rec.rdev = record_renumbered(cur, derived_id(t));
-    return 0;
+    return make_private(t, &next->rec);
 }
 
 static void on_renumbered(void *arg, struct write_result *res)
