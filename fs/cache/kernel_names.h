@@ -114,6 +114,8 @@ bool kernel_may_have_walked(struct inode_table *t, struct inode *in);
 void kernel_await_names(struct inode_table *t);
 /* Waits up to 1 s for an outdated name to end. Only that tells an unknown thread's second try. */
 void kernel_await_name_end(struct inode_table *t, struct inode *in);
+/* Revokes the name that a directory is about to lose, if it is cached. */
+void kernel_revoke_name(struct inode_table *t, struct inode *dir);
 /* Revokes the name of a directory even if that was done before, and waits likewise. */
 void kernel_expire_name(struct inode_table *t, struct inode *dir);
 /*

@@ -9,7 +9,7 @@
 #include "fs/core/subdir.h"
 
 /* How the kernel learns that a directory has lost its old name. */
-enum telling { TELL_BY_NOTICE, TELL_BY_REPLY };
+enum telling { TELL_BY_NOTICE, TELL_BY_REPLY, TELL_WITHOUT_WAITING };
 
 struct search {
     struct fs *fs;
@@ -21,6 +21,9 @@ struct search {
     struct buf key, moved_to;
     struct found found; /* under the key */
     uint64_t stray;     /* the last file that was taken along, or 0 */
+
+    const struct search *successor; /* whose directory waits for this key; or NULL */
+    unsigned n_successors;
 };
 
 static bool has_stayed(struct fs *fs, struct caller *who, struct span prefix, uint64_t since_us);
@@ -194,6 +197,8 @@ static int give_back(struct search *s)
     return err;
 }
 
+static int make_way(const struct search *s);
+
 /* Others may have seen a directory in the strays, and made names there. Those stay. */
 static int relocate(struct search *s)
 {
@@ -210,7 +215,11 @@ static int relocate(struct search *s)
         return err;
     if (s->telling == TELL_BY_NOTICE)
         kernel_expire_name(t, s->dir);
-    err = inode_move_tree(t, s->dir, key, buf_span(&s->moved_to), MOVED_ELSEWHERE);
+    else if (s->telling == TELL_WITHOUT_WAITING)
+        kernel_revoke_name(t, s->dir);
+    err = make_way(s);
+    if (err == 0)
+        err = inode_move_tree(t, s->dir, key, buf_span(&s->moved_to), MOVED_ELSEWHERE);
     if (err == 0 && s->dir->id == INODE_ROOT)
         subdir_note_move(s->fs);
     else if (err == 0)
@@ -362,6 +371,53 @@ static int follow_forwards(struct search *s)
     record_copy_fini(&marker);
     buf_fini(&at);
     return err == 0 ? marker_await_ancestors(s->fs, s->who, buf_span(&s->moved_to)) : err;
+}
+
+/* Moves the directory that has s's new key, if it has a forward. The caller may lock its parent. */
+static int move_predecessor(const struct search *s, struct inode *dir)
+{
+    struct search p = {s->fs, s->who, dir, TELL_WITHOUT_WAITING, .successor = s,
+                       .n_successors = s->n_successors + 1};
+    int err = buf_set(&p.key, buf_span(&s->moved_to));
+
+    p.number = inode_attrs(s->fs->inodes, dir).meta.ino;
+    if (err == 0 && p.number != s->number)
+        err = follow_forwards(&p);
+    if (err == 0 && p.moved_to.len > 0)
+        err = apply(&p);
+    buf_fini(&p.key);
+    buf_fini(&p.moved_to);
+    return err == -EACCES ? 0 : err; /* it is beyond the token's prefix */
+}
+
+static bool is_waiting(const struct search *s, const struct inode *dir)
+{
+    while (s != NULL && s->dir != dir)
+        s = s->successor;
+    return s != NULL;
+}
+
+/*
+ * The inode that has the new key would count as deleted, but its directory may have moved too. So
+ * that one goes first. In a cycle, as after an exchange, each changes places with the first.
+ */
+static int make_way(const struct search *s)
+{
+    struct inode_table *t = s->fs->inodes;
+    struct span from = buf_span(&s->key), to = buf_span(&s->moved_to);
+    bool is_nested = span_has_prefix(from, to) || span_has_prefix(to, from);
+    struct inode *there = is_nested ? NULL : inode_find(t, to, INODE_DIR);
+    int err = 0;
+
+    if (there != NULL && !is_waiting(s, there) && s->n_successors < FORWARD_HOPS_MAX) {
+        err = move_predecessor(s, there);
+        inode_put(t, there);
+        there = inode_find(t, to, INODE_DIR);
+    }
+    if (err == 0 && is_waiting(s, there))
+        err = inode_swap_trees(t, s->dir, from, there, to);
+    inode_put(t, there);
+    return err;
 }
 
 static int locate(struct fs *fs, struct caller *who, struct inode *dir, enum telling telling);

@@ -1,7 +1,7 @@
 /*
  * test_moving.c - files are opened, read, written or removed while the same mount renames them or
  * moves their directory. Most tests run again and again, and interfere before the first, second,
- * ... round that the rename takes.
+ * ... round that the rename takes. In the last, another mount moves directories.
  */
 #include "tests/lib/testbed/mounts.h"
 
@@ -9,6 +9,7 @@
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -236,6 +237,44 @@ static void writes_to_a_file_deleted_elsewhere_fail_though_its_directory_moved(v
     assert_false(testbed_get(w->bed, "e/g", NULL));
 }
 
+/* The first lookup of a moved directory may be refused, and the kernel then repeats it. */
+static uint64_t look_up_moved(struct mounted *m, const char *name)
+{
+    struct fs_entry e;
+    int err = fs_lookup(m->fs, &m->root, ROOT, name, &e);
+
+    assert_true(err == 0 || err == -ESTALE);
+    return err == 0 ? e.id : mounted_id(m, ROOT, name);
+}
+
+/* Mount b passes the names of n directories round, and mount a then looks up just one. */
+static void rotate_directories(struct world *w, const char *const names[], unsigned n)
+{
+    struct fs *fs = w->b.fs;
+    uint64_t ids[3];
+    struct stat st;
+
+    for (unsigned i = 0; i < n; i++) {
+        assert_int_equal(fs_mkdir(fs, &w->b.root, ROOT, names[i], 0755, &(struct fs_entry){0}), 0);
+        ids[i] = mounted_id(&w->a, ROOT, names[i]);
+    }
+    for (unsigned i = 1; i < n; i++)
+        assert_int_equal(fs_rename(fs, &w->b.root, ROOT, names[0], ROOT, names[i], RENAME_EXCHANGE),
+                         0);
+    assert_int_equal(look_up_moved(&w->a, names[1]), ids[0]);
+    for (unsigned i = 0; i < n; i++) {
+        assert_int_equal(fs_getattr(w->a.fs, &w->a.root, ids[i], NULL, &st), 0);
+        assert_int_not_equal(st.st_nlink, 0);
+        assert_int_equal(look_up_moved(&w->a, names[(i + 1) % n]), ids[i]);
+    }
+}
+
+static void directories_that_take_each_others_names_elsewhere_keep_their_inodes(void **state)
+{
+    rotate_directories(*state, (const char *const[]){"a", "b"}, 2);
+    rotate_directories(*state, (const char *const[]){"x", "y", "z"}, 3);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, mounts_setup, mounts_teardown)
 
 int main(void)
@@ -245,6 +284,7 @@ int main(void)
         cmocka_unit_test(what_an_open_read_before_a_rename_is_not_kept_after_it),
         cmocka_unit_test(a_large_file_that_is_opened_while_its_directory_moves_is_read_to_its_end),
         TEST(writes_to_a_file_deleted_elsewhere_fail_though_its_directory_moved),
+        TEST(directories_that_take_each_others_names_elsewhere_keep_their_inodes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
