@@ -352,12 +352,14 @@ static void step(struct timer *t)
 {
     struct bulk_copy *bc = container_of(t, struct bulk_copy, timer);
     const struct repair_part *part = bc->opts.part;
+    uint64_t begun_us = repair_now_us(part);
     int err = -EAGAIN;
     bool has_granted;
 
     throttle_update(&bc->throttle);
     has_granted = grant_turns(bc);
-    if ((bc->state == BULK_COPY_LISTING || !has_granted) && throttle_is_ahead(&bc->throttle))
+    /* A wait that has ended since it denied a turn needs the timer too. */
+    if ((bc->state == BULK_COPY_LISTING || !has_granted) && bc->throttle.next_us > begun_us)
         repair_timer_set(part, t, bc->throttle.next_us);
     else if (bc->state == BULK_COPY_LISTING && has_granted)
         err = take_keys(bc);
