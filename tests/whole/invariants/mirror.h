@@ -10,6 +10,7 @@
  *   clients.c     what a client proposes, and reports to its caller
  *   listings.c    what a listing shows
  *   phases.c      what a node holds when it reports its part of a ring change as done
+ *   delegations.c what must be over before a grant or a phase, and who commits to a journal
  *   waits.c       what a node holds when kvctl has waited for its repair
  *   expiries.c    that no key expires before its time
  *   successions.c how a key's record may follow from the one before
@@ -65,12 +66,19 @@ struct version {
     } effect;
 };
 
+struct unfinished_put {
+    const struct vt_process *process; /* of the node; NULL: there is none */
+    uint64_t begun_us;
+    uint64_t holder; /* the ACCEPT's EXT_HOLDER, or 0 */
+};
+
 /* A key on one node. */
 struct key_copy {
     struct version *held; /* NULL: no record */
     struct ballot promised;
     bool is_unreadable, is_image_unreadable; /* the record is damaged */
     struct version *imaged;                  /* what the disk's image holds */
+    struct unfinished_put put;
 };
 
 struct stored_key {
@@ -84,6 +92,8 @@ struct stored_key {
     const struct version *awaited; /* `chosen`, when kvctl began to wait */
     uint64_t changed_us;           /* on any disk, or in `chosen` */
     const struct version *renewal; /* of a tenancy: its holder's last write; NULL: no holder */
+
+    const struct vt_process *committer; /* of a journal, unless that is an exclusive mount's */
     struct key_copy copies[NODES_MAX];
 };
 
@@ -171,6 +181,17 @@ void check_dispensable(const struct version *tombstone);
 unsigned holders_of(const struct stored_key *k, const struct version *v);
 void check_phase_done(unsigned node, uint32_t epoch);
 void check_expiry(const struct version *v); /* it has just been proposed */
+
+/* --- delegations.c --- */
+
+struct replica_request;
+
+void note_put_begun(unsigned node, const struct message *m);
+void note_put_ended(unsigned node, const struct message *m);
+/* The node responds to a DELEGATE with these states. */
+void check_grant(unsigned node, const struct message *m, struct span states, uint64_t arrived_us);
+void check_no_older_delegation(const struct replica_request *rq); /* it reports a phase as done */
+void check_journal_owner(const struct version *v);                /* it has just been proposed */
 
 /* --- blocks.c --- */
 

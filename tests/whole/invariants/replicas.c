@@ -254,6 +254,8 @@ static void check_response(unsigned node, const struct replica_request *rq, cons
         note_pause(node, rq);
     else if (kind == MSG_RESUME)
         check_resume(node, rq);
+    else if (kind == MSG_DELEGATE)
+        check_grant(node, &rq->m, a->states, arrival_us(rq));
 }
 
 /* This is the last step before any response is encoded. */
@@ -264,8 +266,10 @@ int __wrap_known_fill(const struct replica_request *rq, struct span key, struct 
     unsigned node = node_on(vt_process()->machine);
     int err = __real_known_fill(rq, key, a, own);
 
-    if (a->kind == ANS_HELLO && a->phase_done)
+    if (a->kind == ANS_HELLO && a->phase_done) {
         check_phase_done(node, rq->m.epoch);
+        check_no_older_delegation(rq);
+    }
     if (a->kind == ANS_HELLO)
         audit_if_quiet(node, rq->r);
     else if (a->kind != ANS_ERROR && a->kind != ANS_LAYOUT)
@@ -273,17 +277,30 @@ int __wrap_known_fill(const struct replica_request *rq, struct span key, struct 
     return err;
 }
 
+static const struct message *message_behind(const struct present_put *put)
+{
+    return (const void *)((const char *)put->rec - offsetof(struct message, record));
+}
+
 /* The disk does not see the request behind a put, which stores.c needs. */
 REPLACES(present_put_begin);
 void __wrap_present_put_begin(struct replica *r, const struct present *before,
                               struct present_put *put)
 {
-    const struct message *m =
-        (const void *)((const char *)put->rec - offsetof(struct message, record));
+    const struct message *m = message_behind(put);
     struct version *v = version_at(key_named(m->key), m->record.version);
     unsigned node = node_on(vt_process()->machine);
 
     v->requests[node].epoch = m->epoch;
     v->requests[node].restores = m->flags & MSG_RESTORE;
+    note_put_begun(node, m);
     __real_present_put_begin(r, before, put);
+}
+
+REPLACES(present_put_end);
+void __wrap_present_put_end(struct replica *r, const struct present *before,
+                            struct present_put *put)
+{
+    note_put_ended(node_on(vt_process()->machine), message_behind(put));
+    __real_present_put_end(r, before, put);
 }
