@@ -376,10 +376,10 @@ static int follow_forwards(struct search *s)
 /* Moves the directory that has s's new key, if it has a forward. The caller may lock its parent. */
 static int move_predecessor(const struct search *s, struct inode *dir)
 {
-    struct search p = {s->fs, s->who, dir, TELL_WITHOUT_WAITING, .successor = s,
-                       .n_successors = s->n_successors + 1};
+    struct search p = {s->fs, s->who, dir, TELL_WITHOUT_WAITING, .successor = s};
     int err = buf_set(&p.key, buf_span(&s->moved_to));
 
+    p.n_successors = s->n_successors + 1;
     p.number = inode_attrs(s->fs->inodes, dir).meta.ino;
     if (err == 0 && p.number != s->number)
         err = follow_forwards(&p);
