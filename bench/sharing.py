@@ -110,7 +110,7 @@ def delegations(t: Trial) -> None:
         names = [f"held-{turn}-{n}" for n in range(N_DELEGATIONS if with_delegations else 0)]
         for name in names:
             work_in(holder / name)
-        run("sync", "-d", holder)
+        run((t.box.dir / "kvctl").resolve().parent.parent / "fs/kvfs", "--sync", holder)  # with directories' times
         t.box.wait_for("the delegations", lambda: n_held(holder) == len(names))
         found = {method: t.kvbench(method, 8, t.sizes.files).rate for method in ("PUT", "GET")}
         count = t.sizes.files
