@@ -138,6 +138,8 @@ MESSAGES = [
     *((kind, b"", {}, VALID) for kind in ("PAUSE", "RESUME")),
     *(("VIEW", key, {"flag": flag}, who) for flag in (None, "UNSETTLED")
       for key, who in [(b"team/", VALID), (b"team", READERS), (TABLE, ADMINS)]),
+    *(("DELEGATE", b"\0journal/" + tree + b"batch", {"tag": wire.HOLDER}, who)
+      for tree, who in [(b"team/", TEAM_WRITERS), (b"", WRITERS)]),
     ("READ", b"\0snapshots", {}, VALID),
     ("PREPARE", b"\0snapshots", {}, ADMINS),
     ("READ", SNAPSHOT + b"team/a", {}, VALID),

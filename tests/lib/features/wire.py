@@ -13,7 +13,7 @@ KINDS = re.findall(r"^ +MSG_(\w+)", re.search(r"enum message_kind {.*?};", _head
 FLAGS = {name: int(bit) << int(shift or 0)
          for name, bit, shift in re.findall(r"^ +MSG_(\w+) = (\d+)(?: << (\d+))?", _header, re.M) if name not in KINDS}
 FLAGS |= {name: 1 << int(shift) for name, shift in re.findall(r"#define MSG_(\w+) \(UINT32_C\(1\) << (\d+)\)", _header)}
-CHECK_MOVES, REQUIRED = 41, 0x8000  # an extension's tag, and a bit in it
+CHECK_MOVES, HOLDER, REQUIRED = 41, 42, 0x8000  # extensions' tags, and a bit in one
 NONE = 0xFFFFFFFF
 
 
@@ -101,6 +101,7 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
         "USAGE": struct.pack("<BQIHH", question, 0, 0, 0, 0),
         "REAP": sized(sized(b"team/gone", "H") + ballot),
         "TURN": struct.pack("<BQII", 0, 1, 100, 0) + ballot,
+        "DELEGATE": b"\0" + sized(struct.pack("<Q", 1) + sized(b"team/d/", "H")),
     }[kind]
     if flag == "FROM":
         fields, body = struct.pack("<II", 0, node) + sized(source, "H") + sized(block_ref(value)), b""
