@@ -13,7 +13,7 @@ static const uint16_t tags[] = {
     [EXT_DISK_ROOM] = 10, [EXT_FEED] = 16,     [EXT_QUEUE] = 19,      [EXT_READ_TIME] = 24,
     [EXT_WORK_TIME] = 25, [EXT_RELEASE] = 26,  [EXT_COMPRESSES] = 40, [EXT_CHECK_MOVES] = 41,
     [EXT_HOLDER] = 42,    [EXT_FLUSH] = 43,    [EXT_PASSIVE] = 44,    [EXT_RECALL] = 45,
-    [EXT_DELEGATES] = 46,
+    [EXT_DELEGATES] = 46, [EXT_TRASH_SERIAL] = 50, [EXT_TRASH_HORIZON] = 51,
 };
 static_assert(sizeof(tags) / sizeof(*tags) == N_EXTENSIONS && N_EXTENSIONS <= EXTENSIONS_MAX);
 

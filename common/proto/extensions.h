@@ -52,6 +52,9 @@ enum extension {
     EXT_PASSIVE,   /* a READ or LIST that recalls nothing, and so may miss deferred changes */
     EXT_RECALL,    /* ERROR: the node is well, and will serve once a delegation has ended */
     EXT_DELEGATES, /* HELLO: a mount may rely on a delegation of this node */
+    /* HELLO: the serial of the node's policy for the trash, if it has one, and its horizon. */
+    EXT_TRASH_SERIAL,
+    EXT_TRASH_HORIZON,
     N_EXTENSIONS,
 };
 
