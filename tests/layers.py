@@ -9,13 +9,13 @@ import sys
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 # Lowest first: a folder may use itself and those before it.
 CLIENT = ["client/" + layer for layer in ["round", "blocks", "register", "rename", "link", "listing",
-                                          "names", "usage", "move", "keys", "journal", "cut", "capture"]]
+                                          "names", "trash", "usage", "move", "keys", "journal", "cut", "capture"]]
 LAYERS = {
     "common": ["base", "text", "host", "tls", "cli", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
-               "proto/encodings", "ring", "io", "transport",
+               "proto/trash", "proto/encodings", "ring", "io", "transport",
                *CLIENT, "client", "lock", "keycache", "cluster", "activity", "status"],
-    "node": ["store", "store/disk/wal", "store/disk", "store/redis", "replica/durable", "replica/tables", "replica",
-             "activity", "salvage", "repair", "upkeep", "status", "http", "page", "routes",
+    "node": ["store", "store/disk/wal", "store/disk", "store/redis", "replica/durable", "replica/tables",
+             "replica/trash", "replica", "activity", "salvage", "repair", "upkeep", "status", "http", "page", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
     "ctl": ["archive", "base", "status", "watch", "write", "backup", "usage", "activity", "snapshot", "tree", "ring",

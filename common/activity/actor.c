@@ -2,6 +2,7 @@
 #include "common/activity/actor.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -24,11 +25,10 @@ static void add_field(struct buf *line, const char *name, const char *value)
     text_uri_encode(line, span_of(value, strnlen(value, LABEL_NAME_MAX)), SLASHES_KEPT);
 }
 
-int64_t label_write(enum client_kind kind, const char *mountpoint, char out[LABEL_LINE_SIZE])
+uint64_t label_write(enum client_kind kind, const char *mountpoint, char out[LABEL_LINE_SIZE])
 {
     char host[LABEL_NAME_MAX + 1] = "";
     struct buf rest = {0};
-    struct label parsed;
 
     assert(kind == CLIENT_MOUNT || kind == CLIENT_KVCTL || kind == CLIENT_NODE);
     (void)gethostname(host, sizeof(host) - 1);
@@ -41,11 +41,11 @@ int64_t label_write(enum client_kind kind, const char *mountpoint, char out[LABE
     (void)snprintf(out, LABEL_LINE_SIZE, LABEL_HEADER ": kind=%s version=" KVFS_VERSION "%s",
                    kind_names[kind], rest.err == 0 ? (const char *)rest.data : "");
     buf_fini(&rest);
-    label_parse(span_str(out + strlen(LABEL_HEADER ": ")), &parsed);
-    return parsed.signature;
+    return hash_xxh3(span_str(out)) | 1U;
 }
 
-bool actor_decode_name(struct span text, char *out, size_t size)
+/* Copies percent-encoded text to a string of this size, and cuts it. False: it is malformed. */
+static bool actor_decode_name(struct span text, char *out, size_t size)
 {
     size_t len = 0;
 
@@ -75,7 +75,7 @@ static uint32_t number_or_zero(struct span text)
 
 void label_parse(struct span value, struct label *out)
 {
-    *out = (struct label){.signature = (int64_t)(hash_xxh3(value) >> 2 | UINT64_C(1) << 61)};
+    *out = (struct label){0};
     while (value.len > 0) {
         struct span text = text_until(&value, ' '), name = text_until(&text, '=');
 
@@ -86,15 +86,13 @@ void label_parse(struct span value, struct label *out)
         else if (text_is(name, "mountpoint"))
             (void)actor_decode_name(text, out->mountpoint, sizeof(out->mountpoint));
         else if (text_is(name, "uid"))
-            out->process.uid = number_or_zero(text);
+            out->uid = number_or_zero(text);
         else if (text_is(name, "pid"))
-            out->process.pid = number_or_zero(text);
+            out->pid = number_or_zero(text);
         for (enum client_kind k = CLIENT_MOUNT; k <= CLIENT_NODE && text_is(name, "kind"); k++)
             if (text_is(text, kind_names[k]))
                 out->kind = k;
     }
-    if (out->kind == CLIENT_NODE)
-        out->signature = SIGNATURE_OF_NODES;
 }
 
 /* --- actors ----------------------------------------------------------------------------------- */
@@ -113,7 +111,7 @@ void peer_finish(struct peer *p)
 
 const struct actor *actor_self(void)
 {
-    static const struct peer nobody = {.label.signature = SIGNATURE_OF_NODES};
+    static const struct peer nobody;
     static const struct actor self = {.peer = &nobody, .kind = CLIENT_NODE};
 
     return &self;
@@ -151,4 +149,84 @@ void actor_json(struct json *j, const struct actor *a)
     field_text_if(j, "address", a->peer->addr[0] != '\0', a->peer->addr);
     field_text_if(j, "token", a->token[0] != '\0', a->token);
     field_text_if(j, "version", a->peer->label.version[0] != '\0', a->peer->label.version);
+}
+
+/* --- in the trash ----------------------------------------------------------------------------- */
+
+static_assert(LABEL_NAME_MAX <= UINT8_MAX, "the length of each string is one byte");
+
+static void add_string(struct buf *out, const char *text)
+{
+    buf_u8(out, (uint8_t)strlen(text));
+    buf_add_str(out, text);
+}
+
+static void take_string(struct cursor *c, char *out, size_t size)
+{
+    struct span text = cursor_bytes(c, cursor_u8(c));
+
+    if (text.len >= size)
+        c->err = -EBADMSG;
+    else if (text.len > 0)
+        memcpy(out, text.data, text.len);
+}
+
+void actor_encode(struct buf *out, const struct actor *a)
+{
+    const struct label *l = &a->peer->label;
+
+    buf_u8(out, (uint8_t)a->kind);
+    add_string(out, a->peer->addr);
+    add_string(out, a->token);
+    if (l->version[0] == '\0' && l->host[0] == '\0' && l->mountpoint[0] == '\0' && l->pid == 0)
+        return;
+    add_string(out, l->version);
+    add_string(out, l->host);
+    add_string(out, l->mountpoint);
+    buf_u32(out, l->uid);
+    buf_u32(out, l->pid);
+}
+
+bool actor_decode(struct span bytes, struct peer *peer, struct actor *out)
+{
+    struct cursor c = cursor_of(bytes);
+    struct label *l = &peer->label;
+    bool is_sound;
+
+    *peer = (struct peer){0};
+    *out = (struct actor){.peer = peer, .kind = (enum client_kind)cursor_u8(&c)};
+    take_string(&c, peer->addr, sizeof(peer->addr));
+    take_string(&c, out->token, sizeof(out->token));
+    if (c.err == 0 && cursor_left(&c) > 0) {
+        take_string(&c, l->version, sizeof(l->version));
+        take_string(&c, l->host, sizeof(l->host));
+        take_string(&c, l->mountpoint, sizeof(l->mountpoint));
+        l->uid = cursor_u32(&c);
+        l->pid = cursor_u32(&c);
+    }
+    is_sound = c.err == 0 && cursor_left(&c) == 0 && out->kind < N_CLIENT_KINDS;
+    if (!is_sound) {
+        *peer = (struct peer){0};
+        *out = (struct actor){.peer = peer};
+    }
+    peer_finish(peer);
+    return is_sound;
+}
+
+/* Such a client has no label that counts. It is laid out as by actor_encode(), without memory. */
+struct authorship actor_relay(const struct actor *a)
+{
+    const char *const strings[] = {a->peer->addr, a->token};
+    struct authorship by = {.who.client = actor_id(a) | 1U, .relayed_len = 1};
+
+    static_assert(3 + ACTOR_ADDR_MAX + TOKEN_NAME_MAX <= RELAYED_LEN_MAX);
+    by.relayed[0] = (uint8_t)(a->kind == CLIENT_S3 ? CLIENT_S3 : CLIENT_HTTP);
+    for (size_t i = 0; i < 2; i++) {
+        size_t len = strlen(strings[i]);
+
+        by.relayed[by.relayed_len] = (uint8_t)len;
+        memcpy(by.relayed + by.relayed_len + 1, strings[i], len);
+        by.relayed_len += 1 + len;
+    }
+    return by;
 }

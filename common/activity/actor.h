@@ -8,7 +8,7 @@
 
 #include "common/base/json.h"
 #include "common/base/token.h"
-#include "common/proto/authorship.h"
+#include "common/proto/removal.h"
 
 #define LABEL_HEADER "Kvfs-Client"
 #define LABEL_NAME_MAX 255U
@@ -17,7 +17,7 @@
 #define ACTOR_ADDR_MAX 63U
 #define NODE_TOKEN_NAME "(node)" /* no token can be given this name */
 
-/* The numbers are stored in deletion logs. */
+/* The numbers are stored in the trash. */
 enum client_kind {
     CLIENT_UNNAMED, /* it speaks the replicas' protocol, and has sent no label */
     CLIENT_MOUNT,
@@ -34,15 +34,14 @@ struct label {
     enum client_kind kind;
     char version[LABEL_VERSION_MAX + 1];
     char host[LABEL_NAME_MAX + 1], mountpoint[LABEL_NAME_MAX + 1];
-    struct authorship process; /* only of a client that acts for nobody else */
-    int64_t signature;         /* a hash of all this, except that all nodes share one */
+    uint32_t uid, pid; /* only of a client that acts for nobody else; otherwise 0 */
 };
 
 /*
- * Writes the header line by which this process introduces itself, and returns its signature.
- * mountpoint may be NULL.
+ * Writes the header line by which this process introduces itself, and returns its *signature*: a
+ * hash of that line, which is never 0. mountpoint may be NULL.
  */
-int64_t label_write(enum client_kind kind, const char *mountpoint, char out[LABEL_LINE_SIZE]);
+uint64_t label_write(enum client_kind kind, const char *mountpoint, char out[LABEL_LINE_SIZE]);
 /* Reads the header's value. Skips unknown and malformed fields, and cuts long ones. */
 void label_parse(struct span value, struct label *out);
 
@@ -72,7 +71,11 @@ struct actor_text actor_name(const struct actor *a); /* "ci2:/mnt/kv", "10.0.0.9
 /* Adds client, kind, address, token and version to an open object; null for what is unknown. */
 void actor_json(struct json *j, const struct actor *a);
 
-/* Copies percent-encoded text to a string of this size, and cuts it. False: it is malformed. */
-bool actor_decode_name(struct span text, char *out, size_t size);
+/* Appends the form in which the trash keeps an actor (docs/internals/formats.md). */
+void actor_encode(struct buf *out, const struct actor *a);
+/* *out borrows *peer. False: the bytes are empty or malformed, and both are blank. */
+bool actor_decode(struct span bytes, struct peer *peer, struct actor *out);
+/* Returns the authorship of the writes that a gateway makes for its client. */
+struct authorship actor_relay(const struct actor *a);
 
 #endif

@@ -40,6 +40,7 @@ static int decode_row(struct cursor *c, struct buf *rows)
     if (c->err < 0 || (format != ROW_BEARER && format != ROW_S3) || role > ROLE_ADMIN ||
         !token_name_is_valid(name) || scope_init(&row.scope, (enum role)role, prefix) < 0)
         return -EBADMSG;
+    row.scope.created_s = row.created_s;
     for (size_t i = 0; i < secret.len; i++) {
         if (!isxdigit(secret.data[i]))
             return -EBADMSG;

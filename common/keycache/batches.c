@@ -97,6 +97,40 @@ static struct change *change_for(struct keycache *kc, const struct revision *r)
     return NULL;
 }
 
+/*
+ * A batch stores only each key's net change. So a removal begins a new one if the trash would
+ * otherwise miss what it destroys, unless that is a file of this batch alone, or the removal only
+ * repeats the key's last.
+ */
+static bool needs_new_batch(const struct keycache *kc, const struct revision *r)
+{
+    const struct change *c = r->node->change;
+
+    if (r->removal.kind == REMOVAL_NONE || c == NULL || c->batch != kc->open)
+        return false;
+    if (c->removal.kind != REMOVAL_NONE)
+        return r->removal.kind != c->removal.kind || !remover_is_same(&r->removal.who, &c->removal.who);
+    /* A rename destroys nothing, and a directory is revised whenever an entry comes or goes. */
+    return !c->is_new_file && r->removal.kind != REMOVAL_RENAMED && !key_is_marker(r->key) &&
+           !record_is_alias(&c->rec.rec);
+}
+
+static bool has_new_file(const struct keycache *kc, const struct revision *r)
+{
+    const struct change *c = r->origin != NULL ? r->origin->change : NULL;
+
+    return r->origin == NULL || (c != NULL && c->batch == kc->open && c->is_new_file);
+}
+
+static void note_removal(struct change *c, const struct revision *r)
+{
+    if (r->removal.kind != REMOVAL_NONE && c->removal.kind != REMOVAL_NONE)
+        c->removal.repeated = max_u64(r->removal.stamp, c->removal.stamp + 2);
+    else if (r->removal.kind != REMOVAL_NONE && !c->is_new_file)
+        c->removal = r->removal;
+    c->is_new_file = r->is_new_file;
+}
+
 static void revise(struct keycache *kc, struct change *c, struct revision *r)
 {
     struct trie_node *n = c->node;
@@ -110,6 +144,7 @@ static void revise(struct keycache *kc, struct change *c, struct revision *r)
         list_insert(&b->changes, &c->link);
         node_count_changes(kc, n, 1);
     }
+    note_removal(c, r);
     change_merge(c, r);
     recount(kc, b, was, c->volume);
     /* A key that has come and gone within the batch is never stored. */
@@ -134,6 +169,10 @@ int batches_revise(struct keycache *kc, struct revision *r, unsigned n)
         n_bytes += revision_volume(&r[i]).n_bytes;
     if (kc->status.n_bytes + n_bytes > KEYCACHE_UNSTORED_BYTES_MAX)
         return n_bytes > KEYCACHE_UNSTORED_BYTES_MAX ? -E2BIG : -ENOBUFS;
+    if (needs_new_batch(kc, &r[0]) || needs_new_batch(kc, &r[n - 1]))
+        kc->open = NULL;
+    for (unsigned i = 0; i < n; i++)
+        r[i].is_new_file = has_new_file(kc, &r[i]);
     if (kc->open == NULL && (kc->open = batch_add(kc)) == NULL)
         return -ENOMEM;
     while (n_ready < n && (changes[n_ready] = change_for(kc, &r[n_ready])) != NULL)

@@ -10,6 +10,7 @@
 #include "common/proto/attrs/ctime.h"
 #include "common/proto/attrs/dir_times.h"
 #include "common/proto/rename_note.h"
+#include "common/proto/trash/stating.h"
 
 #define DEFERRED_MOVE_KEYS_MAX 2048U /* a recall may have to wait for them */
 
@@ -45,6 +46,7 @@ static struct need find_operand(struct keycache *kc, struct span key, struct ope
     if (out->cur == NULL)
         return NEED_OF(KEY, key);
     out->next = (struct revision){.key = key, .node = n != NULL ? n : trie_make(kc, key)};
+    out->next.origin = record_is_live(out->cur) ? out->next.node : NULL;
     return out->next.node != NULL ? NEED(NOTHING) : NEED(CLUSTER);
 }
 
@@ -87,6 +89,20 @@ static struct record dated(struct keycache *kc, const struct operand *o, struct 
     return rec;
 }
 
+/* Call once the revision is made. REMOVAL_NONE: the kind follows from that. */
+static void state_removal(struct keycache *kc, struct operand *o, const struct authorship *by,
+                          enum removal_kind kind)
+{
+    struct removal *r = &o->next.removal;
+
+    r->kind = kind != REMOVAL_NONE ? kind : removal_kind_of(o->next.key, o->cur, &o->next.rec.rec);
+    if (r->kind == REMOVAL_NONE)
+        return;
+    r->who = by->who;
+    r->who.client = client_options(kc->opts.client)->signature;
+    r->stamp = stamp_make(max_u64((uint64_t)now_ns(kc) / 1000, 1), kc->n_revisions);
+}
+
 static int revise_to(struct keycache *kc, struct operand *o, struct record rec)
 {
     rec = dated(kc, o, rec);
@@ -112,11 +128,8 @@ static int revise_by_draft(struct keycache *kc, struct operand *o, const struct 
     struct record rec = d->rec;
     int err;
 
-    if (rec.flags & RECORD_TOMBSTONE) {
-        rec = (struct record){.flags = RECORD_TOMBSTONE};
-        tombstone_set_process(&rec, d->by);
-        return revise_to(kc, o, rec);
-    }
+    if (rec.flags & RECORD_TOMBSTONE)
+        return revise_to_tombstone(kc, o);
     if (d->replaces || rec.generation == 0)
         rec.generation = generation_after(rec.generation, keycache_random(kc));
     if (d->same_value)
@@ -137,6 +150,7 @@ static int revise_to_copy(struct keycache *kc, struct operand *to, const struct 
                           record_same_value(&n->stored->rec.rec, from->cur);
     int err = is_stored_tree ? -ENODATA : value_map(n, n->change, &to->next.extents);
 
+    to->next.origin = n;
     return err < 0 ? err : revise_to(kc, to, rec);
 }
 
@@ -207,6 +221,7 @@ static struct need unlink_alias(struct keycache *kc, const struct write_args *ar
         err = revise_attributes(kc, &o[0], home);
     if (err == 0)
         err = revise_to_tombstone(kc, &o[1]);
+    state_removal(kc, &o[1], &d.by, REMOVAL_DELETED);
     buf_fini(&scratch);
     return commit(kc, o, 2, err, out);
 }
@@ -226,10 +241,13 @@ static struct need edit_key(struct keycache *kc, const struct write_args *args, 
     int err = args->edit(args->ctx, o->cur, (struct value){0}, &d);
     struct need need = NEED(CLUSTER); /* which may have a forward for the file */
 
-    if (err < 0 && has_file)
+    if (err < 0 && has_file) {
         need = fail(out, err, o->cur);
-    else if (err >= 0 && is_ordinary_draft(&d))
-        need = commit(kc, o, 1, revise_by_draft(kc, o, &d), out);
+    } else if (err >= 0 && is_ordinary_draft(&d)) {
+        err = revise_by_draft(kc, o, &d);
+        state_removal(kc, o, &d.by, REMOVAL_NONE);
+        need = commit(kc, o, 1, err, out);
+    }
     value_fini(&d.value);
     buf_fini(&notes);
     return need;
@@ -280,6 +298,8 @@ struct need change_rename(struct keycache *kc, const struct rename_args *args,
     err = revise_to_copy(kc, &o[1], &o[0], next);
     if (err == 0)
         err = revise_to_tombstone(kc, &o[0]);
+    state_removal(kc, &o[0], &args->by, REMOVAL_RENAMED);
+    state_removal(kc, &o[1], &args->by, REMOVAL_NONE);
     return commit(kc, o, 2, err, out);
 }
 
@@ -388,6 +408,7 @@ static struct dir_rename *dir_rename_new(const struct move_args *args, uint64_t 
                                  .to = buf_span(&m->to),
                                  .number = number,
                                  .exempt = true,
+                                 .by = args->by,
                                  .ctime_ns = args->ctime_ns};
     return m;
 }

@@ -114,6 +114,8 @@ struct change {
     uint64_t keep;
     struct extents extents;
     struct volume volume;
+    struct removal removal; /* of what the key had before this batch, as in a mutation */
+    bool is_new_file;       /* nothing of its present file is in an older batch, or stored */
 
     /* outcome.c */
     enum destination destination;
@@ -284,6 +286,9 @@ struct revision {
     struct record_copy rec;
     uint64_t keep;
     struct extents extents;
+    struct removal removal; /* that it makes: kind, who and stamp; or {0} */
+    const struct trie_node *origin; /* that has had its file; NULL: it has a new one, or none */
+    bool is_new_file;               /* as in a change; batches_revise() sets it */
 };
 /* Fills in the value and record, for a patch of the present value. -ENODATA, -ENOMEM. */
 int revision_patch(struct keycache *kc, struct revision *r, struct record rec,

@@ -103,6 +103,7 @@ void outcome_prepare(struct keycache *kc, struct change *c, struct mutation *m)
     m->before = c->node->stored != NULL ? &c->node->stored->rec.rec : &absent;
     m->last_write = *last_write_of(kc, m->key);
     m->after = &c->sent;
+    m->removal = c->removal;
     m->patch = (struct patch){c->keep, c->sent.size, c->extents.at, c->extents.n};
     m->outcome =
         c->destination == TO_NOWHERE || kc->is_abandoned ? MUTATION_LOST : MUTATION_PENDING;

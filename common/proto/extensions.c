@@ -13,7 +13,8 @@ static const uint16_t tags[] = {
     [EXT_DISK_ROOM] = 10, [EXT_FEED] = 16,     [EXT_QUEUE] = 19,      [EXT_READ_TIME] = 24,
     [EXT_WORK_TIME] = 25, [EXT_RELEASE] = 26,  [EXT_COMPRESSES] = 40, [EXT_CHECK_MOVES] = 41,
     [EXT_HOLDER] = 42,    [EXT_FLUSH] = 43,    [EXT_PASSIVE] = 44,    [EXT_RECALL] = 45,
-    [EXT_DELEGATES] = 46, [EXT_TRASH_SERIAL] = 50, [EXT_TRASH_HORIZON] = 51,
+    [EXT_DELEGATES] = 46, [EXT_AUTHOR] = 47,   [EXT_RELAYED] = 48,    [EXT_TRASH_SERIAL] = 50,
+    [EXT_TRASH_HORIZON] = 51,
 };
 static_assert(sizeof(tags) / sizeof(*tags) == N_EXTENSIONS && N_EXTENSIONS <= EXTENSIONS_MAX);
 
@@ -64,7 +65,10 @@ void extensions_encode(struct buf *out, const struct extensions *x)
     for (enum extension e = 0; x->present >> e != 0; e++) {
         if (extension_is_set(x, e)) {
             buf_u16(out, tags[e] | (x->required >> e & 1 ? TAG_REQUIRED : 0));
-            add_number(out, x->numbers[e]);
+            if (e == EXT_RELAYED)
+                buf_bytes16(out, x->relayed);
+            else
+                add_number(out, x->numbers[e]);
         }
     }
 }
@@ -90,9 +94,11 @@ void extensions_decode(struct cursor *c, struct extensions *out)
         else if (e == N_EXTENSIONS || tags[e] != tag)
             lacks_required |= (word & TAG_REQUIRED) != 0;
         else if (word & TAG_REQUIRED)
-            extension_require(out, e, number_of(value, c));
+            extension_require(out, e, e != EXT_RELAYED ? number_of(value, c) : 0);
         else
-            extension_set(out, e, number_of(value, c));
+            extension_set(out, e, e != EXT_RELAYED ? number_of(value, c) : 0);
+        if (tag == tags[EXT_RELAYED])
+            out->relayed = value;
         last_tag = tag;
     }
     if (c->err == 0 && cursor_left(c) > 0)

@@ -52,6 +52,9 @@ enum extension {
     EXT_PASSIVE,   /* a READ or LIST that recalls nothing, and so may miss deferred changes */
     EXT_RECALL,    /* ERROR: the node is well, and will serve once a delegation has ended */
     EXT_DELEGATES, /* HELLO: a mount may rely on a delegation of this node */
+    /* The trash. The first two are in an ACCEPT. */
+    EXT_AUTHOR,  /* the stamp of the removal that its sender has stated */
+    EXT_RELAYED, /* no number: see extensions.relayed */
     /* HELLO: the serial of the node's policy for the trash, if it has one, and its horizon. */
     EXT_TRASH_SERIAL,
     EXT_TRASH_HORIZON,
@@ -63,6 +66,7 @@ struct extensions {
     bool is_listed;             /* the message has a list, even if that is empty */
     uint64_t present, required; /* a bit for each enum extension */
     uint64_t numbers[N_EXTENSIONS];
+    struct span relayed; /* the gateway's client for whom it is stated (actor.h); borrowed */
 };
 
 void extension_set(struct extensions *x, enum extension e, uint64_t number);

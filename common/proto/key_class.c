@@ -2,12 +2,14 @@
 #include "common/proto/key_class.h"
 
 #include <assert.h>
+#include <endian.h>
 #include <errno.h>
 #include <string.h>
 
 #include "common/proto/keypath.h"
 
 #define N_DIGITS 16u
+#define TRASH_TAIL_LEN 17u /* a NUL, the group and the stamp */
 #define PREFIX(s)                                                                                  \
     {                                                                                              \
         (const uint8_t *)(s), sizeof(s) - 1                                                        \
@@ -33,6 +35,7 @@ static const struct key_rules classes[] = {
                      .of_tree = true},
     [KEY_RESTORE] = {PREFIX("\0restore/"), false, KEY_WRITERS_OF_SUBJECT, .feed = KEY_FEED_NEVER,
                      .of_tree = true},
+    [KEY_TRASH] = {PREFIX("\0gone/"), false, KEY_WRITERS_NONE, .feed = KEY_FEED_NEVER},
     [KEY_SYSTEM] = {PREFIX("\0"), false, KEY_WRITERS_NONE, .feed = KEY_FEED_AT_ONCE},
 };
 
@@ -85,10 +88,49 @@ static bool split(struct span key, uint64_t *number, struct span *subject)
     return true;
 }
 
+void key_of_trash(struct buf *out, struct trash_place place)
+{
+    const uint64_t tail[] = {htobe64(place.group), htobe64(~place.stamp)};
+
+    assert(classes[KEY_TRASH].prefix.len + TRASH_TAIL_LEN == DERIVED_HEAD_LEN);
+    buf_add_span(out, classes[KEY_TRASH].prefix);
+    buf_add_span(out, place.name);
+    buf_u8(out, 0);
+    buf_add(out, tail, sizeof(tail));
+}
+
+bool key_trash_place(struct span key, struct trash_place *out)
+{
+    struct span prefix = classes[KEY_TRASH].prefix, name;
+    uint64_t tail[2];
+
+    if (key.len <= DERIVED_HEAD_LEN || !span_has_prefix(key, prefix))
+        return false;
+    name = span_of(key.data + prefix.len, key.len - DERIVED_HEAD_LEN);
+    memcpy(tail, key.data + key.len - sizeof(tail), sizeof(tail));
+    if (key_check(name) < 0 || name.data[name.len] != 0 || be64toh(tail[1]) % 2 == 1)
+        return false;
+    *out = (struct trash_place){name, be64toh(tail[0]), ~be64toh(tail[1])};
+    return true;
+}
+
+void trash_place_key(struct buf *out, struct trash_place place)
+{
+    if (place.group != 0)
+        key_derive(out, KEY_HOME, place.group, place.name);
+    else
+        buf_add_span(out, place.name);
+}
+
 bool key_subject(struct span key, struct span *out)
 {
+    struct trash_place place;
     uint64_t number;
 
+    if (key_is_internal(key) && key_trash_place(key, &place)) {
+        *out = place.name;
+        return true;
+    }
     if (key_is_internal(key))
         return split(key, &number, out);
     *out = key;
@@ -159,7 +201,7 @@ int key_check_stored(struct span key)
 
     if (key_subject(key, &subject))
         return key_check(subject);
-    if (key_rules(key_class_of(key))->derived)
+    if (key_rules(key_class_of(key))->derived || key_class_of(key) == KEY_TRASH)
         return -EINVAL;
     return key.len > KEY_LEN_MAX ? -ENAMETOOLONG : key_check(span_of(key.data + 1, key.len - 1));
 }

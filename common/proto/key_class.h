@@ -26,6 +26,7 @@ enum key_class {
     KEY_JOURNAL, /* the batch of a write-behind mount that is being stored (journal.h) */
     KEY_TENANCY, /* the exclusive mount that holds a tree (tenancy.h) */
     KEY_RESTORE, /* an unfinished restore into a tree */
+    KEY_TRASH,   /* an entry of the trash; its name is its subject (trash/entry.h) */
     KEY_SYSTEM,  /* any other internal key, such as the layout and the tokens */
 };
 
@@ -83,6 +84,18 @@ uint64_t key_journal_writer(struct span key);
 void key_of_tenancy(struct buf *out, struct span tree);
 /* Returns the tree of a key or prefix of those classes: the rest of it, up to the last '/'. */
 struct span key_tree(struct span key);
+
+/* Which removal an entry is of. Entries sort by name and group, and then newest first. */
+struct trash_place {
+    struct span name; /* a user's key */
+    uint64_t group;   /* not 0: it is of the internal home that derives from the name */
+    uint64_t stamp;   /* removal.h */
+};
+void key_of_trash(struct buf *out, struct trash_place place); /* appends it */
+/* *out borrows from the key. False: it is no entry's. */
+bool key_trash_place(struct span key, struct trash_place *out);
+/* Appends the key that has had the removal: the name, or its internal home. */
+void trash_place_key(struct buf *out, struct trash_place place);
 
 /* Like key_check(), but also accepts internal keys, of up to STORED_KEY_LEN_MAX bytes. */
 int key_check_stored(struct span key);

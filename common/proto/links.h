@@ -11,7 +11,7 @@
 #ifndef KVFS_COMMON_PROTO_LINKS_H
 #define KVFS_COMMON_PROTO_LINKS_H
 
-#include "common/proto/authorship.h"
+#include "common/proto/removal.h"
 
 /* One name of a linked file. `home` is where the home was when the alias was made; borrowed. */
 struct alias {

@@ -140,7 +140,8 @@ static bool is_bare(const struct record *r)
 
 static uint32_t fields_of(const struct record *r)
 {
-    return (r->links.role != LINK_NONE ? FIELD_LINKS : 0) | (r->expires_ns != 0 ? FIELD_EXPIRY : 0);
+    return (r->links.role != LINK_NONE ? FIELD_LINKS : 0) | (r->expires_ns != 0 ? FIELD_EXPIRY : 0) |
+           (r->entry.len > 0 ? FIELD_ENTRY : 0);
 }
 
 /* Returns the oldest format that can hold the record, which is the one that it is encoded in. */
@@ -175,6 +176,8 @@ static bool is_well_formed(const struct record *r)
         return false;
     if (r->expires_ns != 0 &&
         (r->expires_ns < 0 || !record_is_live(r) || record_is_alias(r) || r->generation == 0))
+        return false;
+    if (r->entry.len > 0 && (r->entry.len > NOTES_LEN_MAX || r->notes.len > 0 || r->generation == 0))
         return false;
     return r->n_recent <= RECENT_MAX && value_is_well_formed(r) &&
            attrs_are_well_formed(r->attrs) && links_are_well_formed(r);
@@ -221,6 +224,8 @@ void record_encode(struct buf *out, struct span key, const struct record *r)
         links_encode(out, &r->links);
     if (fields_of(r) & FIELD_EXPIRY)
         buf_u64(out, (uint64_t)r->expires_ns);
+    if (fields_of(r) & FIELD_ENTRY)
+        buf_bytes32(out, r->entry);
     if (out->err == 0)
         buf_u64(out, checksum(key, span_of(out->data + start, out->len - start)));
 }
@@ -287,12 +292,14 @@ int record_decode(struct span bytes, struct span key, struct record *out)
     if (r.notes.len > 0)
         r.flags &= ~RECORD_HAS_NOTES;
     fields = format >= 3 ? cursor_u32(&c) : 0;
-    if (fields & ~(uint32_t)FIELDS_KNOWN)
+    if (fields & ~(uint32_t)(FIELDS_KNOWN | FIELD_ENTRY))
         return -EPROTO;
     if (fields & FIELD_LINKS)
         r.links = links_decode(&c);
     if (fields & FIELD_EXPIRY)
         r.expires_ns = (int64_t)cursor_u64(&c);
+    if (fields & FIELD_ENTRY)
+        r.entry = cursor_bytes32(&c);
     if (c.err != 0 || cursor_left(&c) != 0 || !is_well_formed(&r) || format != format_of(&r) ||
         fields != fields_of(&r))
         return -EBADMSG;
@@ -342,8 +349,8 @@ int record_verify(const struct record *r, uint64_t offset, struct span data)
 int record_copy(const struct record *r, struct record_copy *out)
 {
     struct record_copy copy = {.rec = *r};
-    struct span *spans[] = {&copy.rec.attrs, &copy.rec.sums, &copy.rec.notes, &copy.rec.links.ids,
-                            &copy.rec.links.home};
+    struct span *spans[] = {&copy.rec.attrs,     &copy.rec.sums,       &copy.rec.notes,
+                            &copy.rec.links.ids, &copy.rec.links.home, &copy.rec.entry};
     size_t n = sizeof(spans) / sizeof(spans[0]), at = 0;
 
     for (size_t i = 0; i < n; i++)

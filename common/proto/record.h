@@ -18,7 +18,12 @@ enum record_flags {
 };
 
 /* The optional fields of format 3, in records and listing entries. Those set follow in order. */
-enum record_fields { FIELD_LINKS = 1, FIELD_EXPIRY = 2, FIELDS_KNOWN = FIELD_LINKS | FIELD_EXPIRY };
+enum record_fields {
+    FIELD_LINKS = 1,
+    FIELD_EXPIRY = 2,
+    FIELDS_KNOWN = FIELD_LINKS | FIELD_EXPIRY,
+    FIELD_ENTRY = 4, /* only in records */
+};
 
 /* The kinds of attributes in `attrs`. */
 enum attr_kind {
@@ -77,6 +82,7 @@ struct record {
     struct links links;    /* needs a generation, and format 3 */
     /* When nodes delete the file, in the cluster's time (expire.h); 0: never. Needs the same. */
     int64_t expires_ns;
+    struct span entry; /* only in the trash (trash/entry.h); borrowed like attrs; needs the same */
 };
 
 static inline bool record_is_tree(const struct record *r)

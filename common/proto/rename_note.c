@@ -10,17 +10,21 @@
 #include "common/proto/links.h"
 
 #define NOTE_HEAD_LEN 19u
+/* A removal is encoded as a forward of this file, which every release reads and carries along. */
+#define FILE_OF_REMOVAL UINT64_MAX
 
-static_assert((2 + RECEIPTS_MAX + FORWARDS_MAX) * (NOTE_HEAD_LEN + STORED_KEY_LEN_MAX) +
+static_assert((3 + RECEIPTS_MAX + FORWARDS_MAX) * (NOTE_HEAD_LEN + STORED_KEY_LEN_MAX) +
                       NOTE_HEAD_LEN + EFFECT_LEN_MAX <=
                   NOTES_LEN_MAX,
               "the longest list of notes is within its limit");
 
 void note_add(struct buf *notes, const struct note *n)
 {
-    buf_u8(notes, (uint8_t)n->kind);
-    if (n->kind == NOTE_FORWARD) {
-        buf_u64(notes, n->file);
+    buf_u8(notes, n->kind == NOTE_REMOVAL ? NOTE_FORWARD : (uint8_t)n->kind);
+    if (n->kind == NOTE_REMOVAL) {
+        buf_u64(notes, FILE_OF_REMOVAL);
+    } else if (n->kind == NOTE_FORWARD) {
+        buf_u64(notes, n->file - (n->file == FILE_OF_REMOVAL));
     } else {
         buf_u64(notes, n->id.counter);
         buf_u64(notes, n->id.proposer);
@@ -104,6 +108,8 @@ bool note_next(struct cursor *c, struct note *out)
     if (n.kind < NOTE_INTENT || n.kind > NOTE_EFFECT || (n.file == 0 && ballot_is_none(n.id)) ||
         n.id.counter > BALLOT_COUNTER_MAX || !has_sound_key(&n))
         c->err = -EBADMSG;
+    if (n.file == FILE_OF_REMOVAL)
+        n = (struct note){.kind = NOTE_REMOVAL, .key = n.key};
     if (c->err == 0)
         *out = n;
     return c->err == 0;
@@ -124,13 +130,14 @@ bool notes_are_well_formed(struct span notes)
     unsigned room[] = {[NOTE_INTENT] = 1,
                        [NOTE_RECEIPT] = RECEIPTS_MAX,
                        [NOTE_ABORT] = 1,
-                       [NOTE_FORWARD] = FORWARDS_MAX,
-                       [NOTE_EFFECT] = 1};
+                       [NOTE_FORWARD] = FORWARDS_MAX + 1,
+                       [NOTE_EFFECT] = 1,
+                       [NOTE_REMOVAL] = 1};
     struct cursor c = cursor_of(notes);
     struct note n;
 
     while (note_next(&c, &n)) {
-        if (room[n.kind]-- == 0)
+        if (room[n.kind]-- == 0 || (n.kind == NOTE_REMOVAL && room[NOTE_FORWARD]-- == 0))
             return false;
     }
     return c.err == 0 && room[NOTE_INTENT] <= room[NOTE_EFFECT]; /* no effect without an intent */

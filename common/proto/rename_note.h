@@ -11,7 +11,7 @@
 #include "common/proto/effect.h"
 
 #define RECEIPTS_MAX 8u
-#define FORWARDS_MAX 16u
+#define FORWARDS_MAX 15u /* a stored record may have one more, in the place of a removal */
 
 enum note_kind {
     NOTE_INTENT = 1, /* rename `id` is moving the value to `key` */
@@ -19,6 +19,7 @@ enum note_kind {
     NOTE_ABORT,      /* no further rename up to `id` may arrive */
     NOTE_FORWARD,    /* `file` has moved to `key` */
     NOTE_EFFECT,     /* `key` is no key, but the encoded effect of the intent `id` */
+    NOTE_REMOVAL,    /* `key` is no key, but the name's encoded removal (removal.h) */
 };
 
 struct note {

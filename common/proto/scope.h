@@ -15,6 +15,7 @@ struct scope {
     enum role role;
     uint8_t prefix_len;
     uint8_t prefix[SCOPE_PREFIX_MAX];
+    uint64_t created_s; /* of its token, which sees no older entry of the trash */
 };
 
 const char *role_name(enum role role);
@@ -25,6 +26,14 @@ int scope_init(struct scope *out, enum role role, struct span prefix);
 static inline struct span scope_prefix(const struct scope *s)
 {
     return span_of(s->prefix, s->prefix_len);
+}
+
+/* A removal in the second of the token's creation may have come before it. */
+static inline uint64_t scope_trash_begins_us(const struct scope *s)
+{
+    if (s->role == ROLE_ADMIN)
+        return 0;
+    return s->created_s < UINT32_MAX ? (s->created_s + 1) * 1000000 : UINT64_MAX;
 }
 
 bool scope_allows_key(const struct scope *s, enum role needed, struct span key);

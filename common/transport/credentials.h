@@ -32,7 +32,7 @@ struct credentials_opts {
     const char *host;                 /* as for identity_load() */
     bool no_reload;
     const char *label; /* the header line Kvfs-Client, or NULL; copied */
-    int64_t signature; /* of that label */
+    uint64_t signature; /* of that label */
     struct listener_trust listeners;
 };
 
@@ -42,7 +42,7 @@ struct credential_set {
     char ca_path[32];    /* of a checked copy of ca_file; changes whenever that does */
     char *authorization; /* the header line; NULL without a token */
     char *label;         /* as in the options, like the next */
-    int64_t signature;
+    uint64_t signature;
     struct identity *identity; /* a server has one unless the mode is TLS_OFF */
     time_t expires;            /* of the identity; 0 if none is in use */
 };

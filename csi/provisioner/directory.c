@@ -176,7 +176,7 @@ int directory_create(const struct directory *dir, const struct directory_state *
     return err;
 }
 
-struct removal {
+struct deletion {
     struct span handle;
     int64_t now_ns;
 };
@@ -184,7 +184,7 @@ struct removal {
 static int edit_remove(void *ctx, const struct record *cur, struct value cur_value,
                        struct draft *next)
 {
-    const struct removal *r = ctx;
+    const struct deletion *r = ctx;
 
     (void)cur_value;
     next->rec = (struct record){.flags = RECORD_TOMBSTONE, .mtime_ns = r->now_ns};
@@ -193,7 +193,7 @@ static int edit_remove(void *ctx, const struct record *cur, struct value cur_val
 
 int directory_remove(const struct directory *dir, struct err *why)
 {
-    struct removal r = {span_str(dir->handle), now_ns(dir)};
+    struct deletion r = {span_str(dir->handle), now_ns(dir)};
 
     return write_marker(
         dir, (struct write_args){.key = span_str(dir->key), .edit = edit_remove, .ctx = &r}, why);

@@ -1,15 +1,15 @@
 /* deletions.c - kvctl deletions. */
-#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
-#include <string.h>
+#include <stdlib.h>
 #include <time.h>
 
+#include "common/activity/undo_command.h"
 #include "common/base/minmax.h"
 #include "common/base/quantity.h"
-#include "common/cluster/cluster_catalog.h"
+#include "common/cluster/cluster_trash.h"
 #include "common/proto/attrs/marker.h"
-#include "ctl/activity/logs.h"
+#include "ctl/base/connection.h"
 #include "ctl/base/operand.h"
 #include "ctl/base/output.h"
 #include "ctl/base/path.h"
@@ -17,12 +17,27 @@
 
 #define SINCE_DEFAULT "1d"
 
+/* A removal for --list. Its name, new name and author follow one another in inquiry.texts. */
+struct listed {
+    struct trash_event event; /* without what it has borrowed */
+    size_t at;
+};
+
+/* The removals of one kind in a run: a line of the output. */
+struct line {
+    const struct run *run;
+    enum removal_kind kind;
+};
+
 struct inquiry {
     struct ctl *ctl;
     struct span path;
-    struct merged_log log;
-    struct catalog catalog;
-    bool has_catalog;
+    uint64_t since_us;
+    bool lists;
+    struct runs runs;
+    struct buf lines;         /* of struct line, oldest first */
+    struct buf listed, texts; /* the first of struct listed, likewise */
+    struct trash_reach reach;
     bool has_doubt; /* a printed line is marked */
 };
 
@@ -41,94 +56,181 @@ static struct time_text time_text(uint64_t us)
     return t;
 }
 
+/* Steps through an array of elements of this size. after NULL: the first. */
+static const void *next_of(const struct buf *all, const void *after, size_t size)
+{
+    size_t at = after != NULL ? (size_t)((const uint8_t *)after - all->data) + size : 0;
+
+    return at < all->len ? all->data + at : NULL;
+}
+
+static const struct line *next_line(const struct inquiry *q, const struct line *after)
+{
+    return next_of(&q->lines, after, sizeof(*after));
+}
+
+static const struct listed *next_listed(const struct inquiry *q, const struct listed *after)
+{
+    return next_of(&q->listed, after, sizeof(*after));
+}
+
+static const struct run_part *part_of(const struct line *l)
+{
+    return &l->run->parts[l->kind];
+}
+
+/* --- reading ---------------------------------------------------------------------------------- */
+
+static int keep_for_list(struct inquiry *q, const struct trash_event *e)
+{
+    struct listed l = {{e->fate, .removal = e->removal, .time_us = e->time_us,
+                        .is_doubtful = e->is_doubtful},
+                       q->texts.len};
+
+    buf_bytes16(&q->texts, e->name);
+    buf_bytes16(&q->texts, e->entry != NULL ? e->entry->to : (struct span){0});
+    buf_bytes16(&q->texts, e->author);
+    buf_add(&q->listed, &l, sizeof(l));
+    return q->texts.err < 0 ? q->texts.err : q->listed.err;
+}
+
+/* The result borrows from q, and from *entry. */
+static struct trash_event event_of(const struct inquiry *q, const struct listed *l,
+                                   struct trash_entry *entry)
+{
+    struct cursor c = cursor_of(span_of(q->texts.data + l->at, q->texts.len - l->at));
+    struct trash_event e = l->event;
+
+    e.name = cursor_bytes16(&c);
+    *entry = (struct trash_entry){.to = cursor_bytes16(&c)};
+    e.author = cursor_bytes16(&c);
+    e.entry = entry;
+    return e;
+}
+
+/* The trash needs no quorum, so what any node has is shown. */
+static int scan(struct inquiry *q, struct span prefix, enum trash_extent extent, struct err *err)
+{
+    struct trash_scan *s = trash_scan_new(&(struct trash_query){
+        prefix, .extent = extent, .since_us = q->since_us, .accepts_partial = true});
+    struct trash_event e;
+    int rc = s != NULL ? 0 : -ENOMEM;
+
+    while (rc == 0 && (rc = cluster_next_removal(q->ctl->cluster, s, NULL, &e, err)) == 1) {
+        bool is_shown = removal_is_shown(&e, trash_scan_reach(s));
+
+        rc = is_shown ? runs_add(&q->runs, &e) : 0;
+        if (rc == 0 && is_shown && q->lists)
+            rc = keep_for_list(q, &e);
+    }
+    if (rc == 0) {
+        const struct trash_reach *reach = trash_scan_reach(s);
+
+        q->reach.begins_us = max_u64(q->reach.begins_us, reach->begins_us);
+        q->reach.n_damaged += reach->n_damaged;
+        if (reach->absent.len > q->reach.absent.len)
+            rc = buf_set(&q->reach.absent, buf_span(&reach->absent));
+    }
+    trash_scan_free(s);
+    return rc;
+}
+
+/* A path without its slash is a file or a directory. A token for the latter lacks the former. */
+static int scan_path(struct inquiry *q, struct err *err)
+{
+    struct buf dir = {0};
+    int rc;
+
+    if (q->path.len == 0 || key_is_marker(q->path))
+        return scan(q, q->path, TRASH_OF_PREFIX, err);
+    buf_add_span(&dir, q->path);
+    buf_u8(&dir, '/');
+    rc = dir.err < 0 ? dir.err : scan(q, q->path, TRASH_OF_NAME, err);
+    if (rc == 0 || rc == -EACCES) {
+        *err = (struct err){0};
+        rc = scan(q, buf_span(&dir), TRASH_OF_PREFIX, err);
+    }
+    buf_fini(&dir);
+    return rc;
+}
+
+static int compare_times(uint64_t a, uint64_t b)
+{
+    return (a > b) - (a < b);
+}
+
+static int by_first_time(const void *a, const void *b)
+{
+    return compare_times(part_of(a)->first_us, part_of(b)->first_us);
+}
+
+static int by_time(const void *a, const void *b)
+{
+    const struct listed *x = a, *y = b;
+
+    return x->event.time_us != y->event.time_us ? compare_times(x->event.time_us, y->event.time_us)
+                                                : compare_times(x->at, y->at);
+}
+
+static int sort(struct inquiry *q)
+{
+    if (runs_finish(&q->runs) < 0)
+        return -ENOMEM;
+    for (const struct run *r = q->runs.all; r < q->runs.all + q->runs.n; r++)
+        for (enum removal_kind kind = 0; kind < N_REMOVAL_KINDS; kind++)
+            if (r->parts[kind].n_keys > 0)
+                buf_add(&q->lines, &(struct line){r, kind}, sizeof(struct line));
+    if (q->lines.len > 0)
+        qsort(q->lines.data, q->lines.len / sizeof(struct line), sizeof(struct line), by_first_time);
+    if (q->listed.len > 0)
+        qsort(q->listed.data, q->listed.len / sizeof(struct listed), sizeof(struct listed), by_time);
+    return q->lines.err;
+}
+
 /* --- the command that undoes a run ------------------------------------------------------------ */
 
-/* Returns the newest snapshot from before the run, and prefers one of all its keys. */
-static const struct snap *snapshot_before(const struct catalog *c, const struct deletion_run *run)
+/* Replaces *out by the command and a NUL. False: nothing of that line can be brought back. */
+static bool make_undo(const struct inquiry *q, const struct line *l, struct buf *out)
 {
-    const struct snap *whole = NULL, *part = NULL;
-
-    for (const struct snap *s = c->snaps; s != NULL && s < c->snaps + c->n; s++) {
-        if (s->state != SNAP_COMPLETE || s->time_us > run->first->time_us)
-            continue;
-        if (span_has_prefix(run->shared, s->prefix))
-            whole = s;
-        else if (snap_overlaps(s, run->shared))
-            part = s;
-    }
-    return whole != NULL ? whole : part;
-}
-
-/* Appends a word for the shell. Bytes that a terminal may not show need the quotes of bash. */
-static void add_word(struct buf *out, struct span word)
-{
-    bool is_plain = word.len > 0, is_printable = true;
-
-    for (size_t i = 0; i < word.len; i++) {
-        is_plain &=
-            word.data[i] < 0x80 && (isalnum(word.data[i]) || strchr("%+,-./:@_", word.data[i]));
-        is_printable &= word.data[i] >= ' ' && word.data[i] < 0x7f && !strchr("'\\", word.data[i]);
-    }
-    buf_add_str(out, is_plain ? " " : is_printable ? " '" : " $'");
-    for (size_t i = 0; i < word.len; i++)
-        if (word.data[i] < ' ' || word.data[i] >= 0x7f || strchr("'\\", word.data[i]))
-            buf_addf(out, "\\x%02x", word.data[i]);
-        else
-            buf_u8(out, word.data[i]);
-    buf_add_str(out, is_plain ? "" : "'");
-}
-
-/* Appends the command and a NUL. False: the run has deleted nothing, or no snapshot precedes it. */
-static bool add_undo(const struct inquiry *q, const struct deletion_run *run, struct buf *out)
-{
-    const struct snap *s = snapshot_before(&q->catalog, run);
-
-    if (s == NULL || run->first->kind != DELETION_DELETED)
-        return false;
-    buf_add_str(out, "kvctl");
+    buf_set(out, span_str("kvctl"));
     if (q->ctl->is_config_given) {
         buf_add_str(out, " --config");
-        add_word(out, span_str(q->ctl->config_path));
+        shell_add_word(out, span_str(q->ctl->config_path));
     }
     if (q->ctl->token_file != NULL) {
         buf_add_str(out, " --token-file");
-        add_word(out, span_str(q->ctl->token_file));
+        shell_add_word(out, span_str(q->ctl->token_file));
     }
-    buf_add_str(out, " snapshot restore");
-    add_word(out, s->name);
-    if (run->shared.len > 0) {
-        buf_add_str(out, path_is_of_mount(run->shared) ? " --key-prefix"
-                         : key_is_marker(run->shared)  ? " --prefix"
-                                                       : " --path");
-        add_word(out, run->shared);
-    }
-    buf_addf(out, " --deleted-by %s", run_id_text(run).text);
+    if (!undo_command_add(out, l->run, l->kind))
+        return false;
     buf_u8(out, 0);
     return out->err == 0;
 }
 
 static void print_undo(const struct inquiry *q)
 {
-    const struct deletion_run *largest = NULL;
+    const struct line *largest = NULL;
     struct buf command = {0};
     unsigned n = 0;
 
-    for (const struct deletion_run *r = q->log.runs; r < q->log.runs + q->log.n_runs; r++) {
-        n += r->first->kind == DELETION_DELETED;
-        if (r->first->kind == DELETION_DELETED && (largest == NULL || r->n_keys >= largest->n_keys))
-            largest = r;
+    for (const struct line *l = next_line(q, NULL); l != NULL; l = next_line(q, l)) {
+        n += l->kind == REMOVAL_DELETED;
+        if (l->kind == REMOVAL_DELETED &&
+            (largest == NULL || part_of(l)->n_keys >= part_of(largest)->n_keys))
+            largest = l;
     }
-    if (largest == NULL || !q->has_catalog)
+    if (largest == NULL)
         return;
-    if (add_undo(q, largest, &command)) {
+    if (make_undo(q, largest, &command)) {
         if (n > 1)
-            output_line(
-                "The largest run is that of %s at %s. Narrow --path or --since for another.",
-                actor_name(largest->first->actor).text, time_text(largest->first->time_us).text);
+            output_line("The largest run is that of %s at %s. Narrow --path or --since for another.",
+                        actor_name(&largest->run->author->actor).text,
+                        time_text(part_of(largest)->first_us).text);
         output_line("To bring back only its keys:");
         printf("  %s\n", (const char *)command.data); /* it is ASCII, and may be long */
     } else {
-        output_line("No snapshot is older than the %srun, so its keys can only come from a backup.",
+        output_line("The trash has no contents of the %srun, so its keys can only come from a "
+                    "snapshot or backup.",
                     n > 1 ? "largest " : "");
     }
     buf_fini(&command);
@@ -136,83 +238,106 @@ static void print_undo(const struct inquiry *q)
 
 /* --- output ----------------------------------------------------------------------------------- */
 
-static void add_row(struct table *t, const struct deletion_event *e)
+static void begin_row(struct table *t, uint64_t time_us, const struct run_author *a, uint32_t pid)
 {
-    table_cell(t, "%s", time_text(e->time_us).text);
-    table_cell(t, "%s", actor_name(e->actor).text);
-    table_cell(t, "%s", e->actor->token[0] != '\0' ? e->actor->token : "-");
-    table_cell(t, e->process.pid != 0 && e->process.uid != UINT32_MAX ? "%" PRIu32 : "-",
-               e->process.uid);
-    table_cell(t, e->process.pid != 0 ? "%" PRIu32 : "-", e->process.pid);
+    table_cell(t, "%s", time_text(time_us).text);
+    table_cell(t, "%s", a->is_known ? actor_name(&a->actor).text : "-");
+    table_cell(t, "%s", a->actor.token[0] != '\0' ? a->actor.token : "-");
+    table_cell(t, pid != 0 && a->who.uid != UINT32_MAX ? "%" PRIu32 : "-", a->who.uid);
+    table_cell(t, pid != 0 ? "%" PRIu32 : "-", pid);
 }
 
-static void add_event(struct inquiry *q, struct table *t, const struct deletion_event *e)
+static void end_row(struct inquiry *q, struct table *t, const struct run_author *a,
+                    enum removal_kind kind, const struct run_part *part)
 {
-    add_row(t, e);
-    table_cell(t, "%s %.*s%s%.*s%s", deletion_verb(e->kind), (int)e->key.len, e->key.data,
-               e->to.len > 0 ? " to " : "", (int)e->to.len,
-               e->to.len > 0 ? (const char *)e->to.data : "", e->is_doubtful ? " (?)" : "");
-    q->has_doubt |= e->is_doubtful;
+    struct span name = buf_span(&part->shared), to = key_placed_as(buf_span(&part->to));
+    struct buf what = {0};
+
+    buf_addf(&what, "%s ", removal_verb(kind));
+    if (part->n_keys > 1)
+        buf_addf(&what, "%s keys%s", quantity_grouped((int64_t)part->n_keys).text,
+                 name.len == 0 ? "" : key_is_marker(name) ? " in " : " named ");
+    buf_add_span(&what, name);
+    buf_add_str(&what, to.len > 0 ? " to " : "");
+    buf_add_span(&what, to);
+    if (a->who.program[0] != '\0')
+        buf_addf(&what, ", by %s", a->who.program);
+    buf_add_str(&what, part->n_doubtful > 0 ? " (?)" : "");
+    table_cell(t, "%.*s", (int)what.len, what.err == 0 ? (const char *)what.data : "");
+    q->has_doubt |= part->n_doubtful > 0;
+    buf_fini(&what);
 }
 
-static void add_run(struct inquiry *q, struct table *t, const struct deletion_run *run)
+static void add_event(struct inquiry *q, struct table *t, const struct trash_event *e)
 {
-    if (run->n_keys == 1) {
-        add_event(q, t, run->first);
-        return;
-    }
-    add_row(t, run->first);
-    table_cell(t, "%s %s keys%s%.*s%s", deletion_verb(run->first->kind),
-               quantity_grouped((int64_t)run->n_keys).text,
-               run->shared.len == 0         ? ""
-               : key_is_marker(run->shared) ? " in "
-                                            : " named ",
-               (int)run->shared.len, run->shared.data, run->n_doubtful > 0 ? " (?)" : "");
-    q->has_doubt |= run->n_doubtful > 0;
+    const struct run_author *author = runs_find(&q->runs, e)->author;
+    struct run_part part = {.n_keys = 1};
+    struct run_author own;
+
+    run_author_of(e, &own);
+    part.n_doubtful = removal_is_in_doubt(e, &own);
+    buf_add_span(&part.shared, e->name);
+    buf_add_span(&part.to, e->entry->to);
+    begin_row(t, e->time_us, author, own.who.pid);
+    end_row(q, t, author, e->removal.kind, &part);
+    buf_fini(&part.shared);
+    buf_fini(&part.to);
 }
 
-static int print_text(struct inquiry *q, bool lists, const char *since)
+static int print_table(struct inquiry *q)
 {
     static const char *const headings[] = {"TIME", "CLIENT", "TOKEN", ">UID", ">PID", "WHAT", NULL};
+    struct trash_entry entry;
     struct table t;
-    int rc = 0;
 
-    if (q->log.n_events > 0) {
-        table_init(&t, headings);
-        for (size_t i = 0; i < (lists ? q->log.n_events : q->log.n_runs); i++)
-            if (lists)
-                add_event(q, &t, &q->log.events[i]);
-            else
-                add_run(q, &t, &q->log.runs[i]);
-        rc = table_print(&t);
-    } else {
-        output_line("The logs have no such deletion in %.*s within %s.",
-                    (int)path_shown(q->path).len, path_shown(q->path).data, since);
+    table_init(&t, headings);
+    for (const struct listed *l = next_listed(q, NULL); l != NULL; l = next_listed(q, l)) {
+        struct trash_event e = event_of(q, l, &entry);
+
+        add_event(q, &t, &e);
     }
+    if (q->lists)
+        return table_print(&t);
+    for (const struct line *l = next_line(q, NULL); l != NULL; l = next_line(q, l)) {
+        begin_row(&t, part_of(l)->first_us, l->run->author, l->run->pid);
+        end_row(q, &t, l->run->author, l->kind, part_of(l));
+    }
+    return table_print(&t);
+}
+
+static int print_text(struct inquiry *q, const char *since)
+{
+    int rc = q->lines.len > 0 ? print_table(q) : 0;
+
+    if (q->lines.len == 0)
+        output_line("The trash has no such deletion in %.*s within %s.",
+                    (int)path_shown(q->path).len, path_shown(q->path).data, since);
     if (q->has_doubt)
-        output_line("(?) Too few nodes have logged it, or this client only completed it.");
-    output_line("The logs reach back to %s.", time_text(q->log.begins_us).text);
+        output_line("(?) Too few nodes have told of it, or none has had its author's own request.");
+    output_line("The trash reaches back to %s.", time_text(q->reach.begins_us).text);
     print_undo(q);
     return rc;
 }
 
-static int print_json(const struct inquiry *q, bool lists)
+static int print_json(const struct inquiry *q)
 {
     struct json j = {.out = &(struct buf){0}};
     struct buf command = {0};
+    struct trash_entry entry;
 
     json_begin(&j, '{');
-    merged_log_json(&j, &q->log);
+    reach_json(&j, &q->reach);
     field_begin(&j, "runs", '[');
-    for (const struct deletion_run *r = q->log.runs; r < q->log.runs + q->log.n_runs; r++) {
-        buf_clear(&command);
-        deletion_run_json(&j, r, add_undo(q, r, &command) ? (const char *)command.data : NULL);
-    }
+    for (const struct line *l = next_line(q, NULL); l != NULL; l = next_line(q, l))
+        run_json(&j, l->run, l->kind, make_undo(q, l, &command) ? (const char *)command.data : NULL);
     json_end(&j, ']');
-    if (lists) {
+    if (q->lists) {
         field_begin(&j, "events", '[');
-        for (size_t i = 0; i < q->log.n_events; i++)
-            deletion_event_json(&j, &q->log.events[i]);
+        for (const struct listed *l = next_listed(q, NULL); l != NULL; l = next_listed(q, l)) {
+            struct trash_event e = event_of(q, l, &entry);
+
+            removal_json(&j, &e, runs_find(&q->runs, &e)->author);
+        }
         json_end(&j, ']');
     }
     json_end(&j, '}');
@@ -220,63 +345,70 @@ static int print_json(const struct inquiry *q, bool lists)
     return output_json(stdout, &j);
 }
 
-/* The logs need no quorum. Without one, only the snapshots are unknown. */
-static int read_catalog(struct inquiry *q, struct err *err)
+static void warn_of_gaps(const struct inquiry *q, const char *since)
 {
+    const struct layout *l = cluster_layout(q->ctl->cluster);
+
+    for (struct cursor c = cursor_of(buf_span(&q->reach.absent)); cursor_left(&c) > 0;)
+        output_warn("warning: what %s has seen is missing: it does not respond",
+                    l->nodes[cursor_u32(&c)].id);
+    if (q->reach.n_damaged > 0)
+        output_warn("warning: entries that are damaged on every node: %" PRIu64, q->reach.n_damaged);
+    if (since != NULL && q->reach.begins_us > q->since_us)
+        output_warn("warning: --since %s reaches beyond the trash, which begins at %s", since,
+                    time_text(q->reach.begins_us).text);
+}
+
+static int inquire(struct inquiry *q, const char *since, int64_t seconds, struct err *err)
+{
+    const char *shown = since != NULL ? since : SINCE_DEFAULT;
     int rc = ctl_connect(q->ctl, err);
 
-    if (rc == 0)
-        rc = cluster_read_catalog(q->ctl->cluster, NULL, &q->catalog, err);
-    q->has_catalog = rc == 0;
-    if (rc != -EHOSTDOWN || q->ctl->cluster == NULL)
+    if (rc == -EHOSTDOWN && q->ctl->cluster != NULL) /* there is no quorum */
+        *err = (struct err){0};
+    else if (rc != 0)
         return rc;
-    output_warn("warning: cannot list the snapshots: %s", err->msg);
-    *err = (struct err){0};
-    return 0;
+    q->since_us = cluster_now(q->ctl->cluster).now_us;
+    q->since_us -= min_u64((uint64_t)seconds, q->since_us / 1000000) * 1000000;
+    rc = scan_path(q, err);
+    if (rc == 0)
+        rc = sort(q);
+    if (rc < 0)
+        return rc;
+    warn_of_gaps(q, since);
+    if (q->lines.len == 0 && q->path.len > 0 && q->reach.absent.len == 0 &&
+        (rc = absence_check(q->ctl->cluster, q->path, err)) == -ENOENT)
+        err_wrap(err, rc, "the trash has no such deletion within %s", shown);
+    if (rc == 0)
+        rc = q->ctl->json ? print_json(q) : print_text(q, shown);
+    return rc == 0 && q->reach.absent.len > 0 ? EXIT_ATTENTION : rc;
 }
 
 static int run(struct ctl *ctl, struct err *err)
 {
     const char *since = ctl_option(ctl, "since");
-    bool lists = ctl_option(ctl, "list") != NULL;
-    struct inquiry q = {.ctl = ctl};
-    struct members members = {0};
-    uint64_t since_us = 0;
+    struct inquiry q = {.ctl = ctl, .lists = ctl_option(ctl, "list") != NULL};
     int64_t seconds;
     int rc;
 
     if (operand_age("--since", since != NULL ? since : SINCE_DEFAULT, &seconds, err) != EXIT_OK)
         return EXIT_USAGE;
     rc = path_resolve_option(ctl, "path", PATH_ENTRY, PATH_LOOKS, &q.path, err);
-    if (rc != EXIT_OK)
-        return rc;
-    rc = members_find(ctl, &members, err);
-    if (rc == 0)
-        rc = read_catalog(&q, err);
-    if (rc == 0) {
-        since_us = cluster_now(ctl->cluster).now_us;
-        since_us -= min_u64((uint64_t)seconds, since_us / 1000000) * 1000000;
-        rc = logs_fetch(&members, q.path, since_us, &q.log, err);
-    }
-    if (rc == 0 && since != NULL && q.log.begins_us > since_us)
-        output_warn("warning: --since %s reaches beyond the logs, which begin at %s", since,
-                    time_text(q.log.begins_us).text);
-    if (rc == 0 && q.log.n_events == 0 && q.path.len > 0 && q.has_catalog &&
-        (rc = absence_check(ctl->cluster, q.path, err)) == -ENOENT)
-        err_wrap(err, rc, "the logs have no such deletion within %s",
-                 since != NULL ? since : SINCE_DEFAULT);
-    if (rc == 0)
-        rc = ctl->json ? print_json(&q, lists)
-                       : print_text(&q, lists, since != NULL ? since : SINCE_DEFAULT);
-    catalog_fini(&q.catalog);
-    merged_log_fini(&q.log);
-    return members_result(&members, rc);
+    if (rc == EXIT_OK)
+        rc = inquire(&q, since, seconds, err);
+    runs_fini(&q.runs);
+    buf_fini(&q.lines);
+    buf_fini(&q.listed);
+    buf_fini(&q.texts);
+    buf_fini(&q.reach.absent);
+    return rc;
 }
 
 const struct command deletions_command = {
     .name = "deletions",
-    .summary = "Show who has deleted, renamed or replaced keys.",
-    .details = "The output ends with the command that brings back the keys of the largest run.",
+    .summary = "Show who has deleted, overwritten, renamed or replaced keys.",
+    .details = "It reads the trash, and so reaches back as far as that. The output ends with the "
+               "command that brings back the keys of the largest deletion.",
     .example = "--path team/docs --since 2h",
     .manual = "activity.md",
     .options = {{.name = "path", .value = "PATH", .help = "Show only this file or directory."},

@@ -5,7 +5,6 @@
 #include "common/base/log.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/key_class.h"
-#include "ctl/activity/deleted_by.h"
 #include "ctl/backup/into.h"
 #include "ctl/backup/placement.h"
 #include "ctl/backup/saved_range.h"
@@ -21,7 +20,6 @@ struct restoration {
     const char *name; /* of the snapshot */
     struct comparison compare;
     struct vacancy vacancy;
-    struct deleted_by deleted_by;
     struct tree_writer *writer;
     struct rollback rollback;
     struct summary summary;
@@ -35,18 +33,10 @@ static int count(void *ctx, const struct name_pair *found)
 {
     struct restoration *r = ctx;
     struct name_pair p = *found;
-    bool is_wanted =
-        p.saved == NULL || deleted_by_has(&r->deleted_by, key_placed_as(buf_span(&p.saved->key)));
-    int rc = 0;
+    int rc = r->compare.keeps_live ? vacancy_check(&r->vacancy, &p)
+                                   : vacancy_check_rollback(&r->vacancy, &p);
 
-    /* What stays may decide the place of what is wanted. */
-    if (!is_wanted && p.difference == DIFF_MISSING)
-        return 0;
-    if (r->compare.keeps_live)
-        rc = vacancy_check(&r->vacancy, &p);
-    else
-        rc = vacancy_check_rollback(&r->vacancy, &p);
-    if (rc == 0 && is_wanted)
+    if (rc == 0)
         rc = summary_add(&r->summary, &p);
     r->progress.n_keys++;
     progress_update(&r->progress);
@@ -266,13 +256,12 @@ static int read_options(struct ctl *ctl, struct restoration *r)
     struct comparison *c = &r->compare;
     int rc;
 
-    if (snap_check_name(span_str(r->name), r->err) < 0 ||
-        deleted_by_parse(ctl, &r->deleted_by, r->err) != EXIT_OK)
+    if (snap_check_name(span_str(r->name), r->err) < 0)
         return EXIT_USAGE;
     rc = selection_parse(ctl, PATH_CHANGES, &c->selection, r->err);
     if (rc == EXIT_OK)
         rc = into_parse(ctl, c->selection.prefix, &c->into, r->err);
-    c->keeps_live = c->into.len > 0 || r->deleted_by.is_given || ctl_option(ctl, "missing") != NULL;
+    c->keeps_live = c->into.len > 0 || ctl_option(ctl, "missing") != NULL;
     r->summary.lists_all = ctl_option(ctl, "list") != NULL;
     return rc;
 }
@@ -303,8 +292,6 @@ static int run(struct ctl *ctl, struct err *err)
         rc = fit_to_token(ctl, &r.compare.selection, err);
     if (rc == 0)
         rc = saved_range_find(&saved, ctl->cluster, r.name, r.compare.selection.prefix, err);
-    if (rc == 0)
-        rc = deleted_by_fetch(ctl, &r.deleted_by, r.compare.selection, err);
     if (rc == 0 && !r.compare.keeps_live &&
         (rc = selection_check_saved(r.compare.selection, saved.prefix, err)) < 0)
         err_wrap(err, rc, "the snapshot was not restored");
@@ -312,8 +299,7 @@ static int run(struct ctl *ctl, struct err *err)
     r.compare.number = saved.number;
     r.compare.prefix = saved.prefix;
     if (rc == 0)
-        rc = deleted_by_result(&r.deleted_by, plan_and_restore(ctl, &r, &saved));
-    deleted_by_fini(&r.deleted_by);
+        rc = plan_and_restore(ctl, &r, &saved);
     rollback_fini(&r.rollback);
     vacancy_fini(&r.vacancy);
     tree_writer_free(r.writer);
@@ -338,7 +324,6 @@ const struct command snapshot_restore_command = {
     .options = {SELECTION_OPTIONS,
                 {.name = "missing",
                  .help = "Bring back only the keys that are absent, and change nothing else."},
-                DELETED_BY_OPTION,
                 INTO_OPTION,
                 {.name = "dry-run", .help = "Show the plan, and change nothing."},
                 {.name = "list", .help = "Name every key in the plan, not just five of each kind."},

@@ -19,7 +19,7 @@
 
 #define N_NAMED_MAX 20U
 
-struct removal {
+struct deletion {
     struct cluster *cluster;
     struct span dir;
     struct tree_writer *writer;
@@ -31,7 +31,7 @@ struct removal {
 
 /* --- the plan --- */
 
-static int plan_row(struct removal *r, const struct cut_row *row)
+static int plan_row(struct deletion *r, const struct cut_row *row)
 {
     struct name_pair p = {DIFF_EXTRA, buf_span(&row->name), .live = row};
 
@@ -40,7 +40,7 @@ static int plan_row(struct removal *r, const struct cut_row *row)
     return tree_writer_plan(r->writer, &p);
 }
 
-static int plan_keys(struct removal *r)
+static int plan_keys(struct deletion *r)
 {
     struct source source = {SOURCE_CUT, r->cluster, .prefix = r->dir};
     struct cut_page page = {.more = true};
@@ -60,7 +60,7 @@ static int plan_keys(struct removal *r)
     return rc;
 }
 
-static int make_plan(struct removal *r)
+static int make_plan(struct deletion *r)
 {
     int rc = holders_check(r->cluster, r->dir, r->err);
 
@@ -76,12 +76,12 @@ static int make_plan(struct removal *r)
     return rc < 0 ? err_wrap(r->err, rc, "nothing was removed") : 0;
 }
 
-static uint64_t n_linked_bytes(const struct removal *r)
+static uint64_t n_linked_bytes(const struct deletion *r)
 {
     return (uint64_t)tree_writer_usage_before(r->writer).bytes - tree_writer_n_freed(r->writer);
 }
 
-static int print_plan(const struct ctl *ctl, const struct removal *r, const char *verb)
+static int print_plan(const struct ctl *ctl, const struct deletion *r, const char *verb)
 {
     struct outcome o = {verb, .dir = r->dir, .size = tree_writer_usage_before(r->writer),
                         .n_uploads = r->uploads.n_uploads, .n_linked_bytes = n_linked_bytes(r)};
@@ -92,7 +92,7 @@ static int print_plan(const struct ctl *ctl, const struct removal *r, const char
 
 /* --- carrying it out --- */
 
-static void leave(struct removal *r, struct span key, const char *reason)
+static void leave(struct deletion *r, struct span key, const char *reason)
 {
     if (r->n_left++ < N_NAMED_MAX)
         output_warn("'%.*s' stays, because %s", (int)key.len, key.data, reason);
@@ -101,7 +101,7 @@ static void leave(struct removal *r, struct span key, const char *reason)
 
 static int on_deleted(void *removal, const struct key_change *c, int rc)
 {
-    struct removal *r = removal;
+    struct deletion *r = removal;
 
     r->progress.done++;
     r->progress.n_keys += rc == 0;
@@ -114,7 +114,7 @@ static int on_deleted(void *removal, const struct key_change *c, int rc)
 
 static int apply(void *removal, const struct step *s)
 {
-    struct removal *r = removal;
+    struct deletion *r = removal;
 
     if (s->pair.difference == DIFF_EXTRA)
         return tree_writer_delete(r->writer, s, on_deleted, r);
@@ -124,7 +124,7 @@ static int apply(void *removal, const struct step *s)
     return 0;
 }
 
-static int check_gone(const struct removal *r)
+static int check_gone(const struct deletion *r)
 {
     unsigned flags;
     int rc = known_keys_find(tree_writer_keys(r->writer), r->dir, &flags);
@@ -136,7 +136,7 @@ static int check_gone(const struct removal *r)
     return rc;
 }
 
-static int carry_out(const struct ctl *ctl, struct removal *r)
+static int carry_out(const struct ctl *ctl, struct deletion *r)
 {
     struct upload_sweep aborted = {r->dir, UPLOADS_ABORT, .id_max = r->uploads.last_id};
     struct outcome done = {"Removed", .dir = r->dir, .applied = true};
@@ -161,7 +161,7 @@ static int carry_out(const struct ctl *ctl, struct removal *r)
     return rc < 0 ? rc : check_gone(r);
 }
 
-static int remove_tree(const struct ctl *ctl, struct removal *r)
+static int remove_tree(const struct ctl *ctl, struct deletion *r)
 {
     int rc = make_plan(r);
 
@@ -176,7 +176,7 @@ static int remove_tree(const struct ctl *ctl, struct removal *r)
 
 static int run(struct ctl *ctl, struct err *err)
 {
-    struct removal r = {.err = err};
+    struct deletion r = {.err = err};
     int rc = path_resolve(ctl, ctl->operands[0], PATH_DIRECTORY, PATH_CHANGES, &r.dir, err);
 
     if (rc == EXIT_OK && r.dir.len == 0)

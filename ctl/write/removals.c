@@ -4,9 +4,9 @@
 #include <errno.h>
 #include <stdlib.h>
 
-int removals_add(struct removals *r, enum removal_kind kind, const struct key_change *c)
+int removals_add(struct removals *r, enum doom kind, const struct key_change *c)
 {
-    struct removal added = {kind, .listed = c->listed, .on_end = c->on_end, .ctx = c->ctx};
+    struct doomed_dir added = {kind, .listed = c->listed, .on_end = c->on_end, .ctx = c->ctx};
 
     for (size_t i = 0; i < c->key.len; i++)
         added.depth += c->key.data[i] == '/';
@@ -21,16 +21,16 @@ int removals_add(struct removals *r, enum removal_kind kind, const struct key_ch
 void removals_spare(struct removals *r, struct span key)
 {
     for (size_t i = 0; i < removals_count(r); i++) {
-        struct removal *at = removals_at(r, i);
+        struct doomed_dir *at = removals_at(r, i);
 
-        if (at->kind != REMOVAL_RESTORING && span_has_prefix(key, buf_span(&at->dir)))
-            at->kind = REMOVAL_SPARED;
+        if (at->kind != DOOM_RESTORING && span_has_prefix(key, buf_span(&at->dir)))
+            at->kind = DOOM_SPARED;
     }
 }
 
 static int deepest_first(const void *a, const void *b)
 {
-    const struct removal *x = a, *y = b;
+    const struct doomed_dir *x = a, *y = b;
 
     return x->depth != y->depth ? (x->depth < y->depth) - (x->depth > y->depth)
                                 : span_cmp(buf_span(&x->dir), buf_span(&y->dir));
@@ -45,15 +45,15 @@ int removals_take_passed(struct removals *r, struct span key, struct removals *o
     if (buf_reserve(&out->all, r->all.len) == NULL)
         return -ENOMEM;
     for (size_t i = 0; i < n; i++) {
-        const struct removal *at = removals_at(r, i);
+        const struct doomed_dir *at = removals_at(r, i);
 
         if (span_has_prefix(key, buf_span(&at->dir)))
             *removals_at(r, n_kept++) = *at;
         else
             buf_add(&out->all, at, sizeof(*at));
     }
-    r->all.len = n_kept * sizeof(struct removal);
-    qsort(out->all.data, removals_count(out), sizeof(struct removal), deepest_first);
+    r->all.len = n_kept * sizeof(struct doomed_dir);
+    qsort(out->all.data, removals_count(out), sizeof(struct doomed_dir), deepest_first);
     return 0;
 }
 

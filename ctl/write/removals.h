@@ -7,15 +7,15 @@
 
 #include "ctl/write/key_writes.h"
 
-enum removal_kind {
-    REMOVAL_LIVE,
-    REMOVAL_SOFT_DELETED, /* already; a read deletes it once it is empty */
-    REMOVAL_RESTORING,    /* it was saved as soft-deleted, and is to be that again */
-    REMOVAL_SPARED,
+enum doom {
+    DOOM_LIVE,
+    DOOM_SOFT_DELETED, /* already; a read deletes it once it is empty */
+    DOOM_RESTORING,    /* it was saved as soft-deleted, and is to be that again */
+    DOOM_SPARED,
 };
 
-struct removal {
-    enum removal_kind kind;
+struct doomed_dir {
+    enum doom kind;
     struct buf dir;
     size_t depth;
     struct listed_state listed;
@@ -30,16 +30,16 @@ struct removals {
 
 static inline size_t removals_count(const struct removals *r)
 {
-    return r->all.len / sizeof(struct removal);
+    return r->all.len / sizeof(struct doomed_dir);
 }
 
-static inline struct removal *removals_at(const struct removals *r, size_t i)
+static inline struct doomed_dir *removals_at(const struct removals *r, size_t i)
 {
-    return (struct removal *)(void *)r->all.data + i;
+    return (struct doomed_dir *)(void *)r->all.data + i;
 }
 
 /* Takes the key, `listed` and the callback of the change. 0 or -ENOMEM. */
-int removals_add(struct removals *r, enum removal_kind kind, const struct key_change *c);
+int removals_add(struct removals *r, enum doom kind, const struct key_change *c);
 /* Keeps the directories above a key that stays. */
 void removals_spare(struct removals *r, struct span key);
 /*

@@ -212,7 +212,7 @@ static int on_end(void *writer, const struct key_change *c, int rc)
         tree_writer_spare(w, c->key);
     /* A soft-deleted marker would not outlast a moment without entries, so it was stored live. */
     if (own == 0 && rc == 0 && key_is_soft_deleted(c->key, c->rec.mode))
-        own = removals_add(&w->removals, REMOVAL_RESTORING,
+        own = removals_add(&w->removals, DOOM_RESTORING,
                            &(struct key_change){.key = c->key, .on_end = ignore_absence});
     if (c->on_end != NULL)
         rc = c->on_end(c->ctx, c, rc);
@@ -237,15 +237,15 @@ static int begin(struct tree_writer *w, struct key_change c)
     return key_writes_add(w->writes, &c);
 }
 
-static int delete_directory(struct tree_writer *w, const struct removal *r)
+static int delete_directory(struct tree_writer *w, const struct doomed_dir *r)
 {
     struct key_change c = {CHANGE_DELETE, buf_span(&r->dir), .listed = r->listed,
                            .on_end = r->on_end, .ctx = r->ctx};
     bool is_gone = false;
     int rc;
 
-    if (r->kind != REMOVAL_SOFT_DELETED)
-        return r->kind == REMOVAL_SPARED ? 0 : begin(w, c);
+    if (r->kind != DOOM_SOFT_DELETED)
+        return r->kind == DOOM_SPARED ? 0 : begin(w, c);
     rc = marker_is_missing(w->cluster, c.key, &is_gone, w->err);
     return rc == 0 && is_gone ? directories_note(w->directories, c.key, NAME_DELETED) : rc;
 }
@@ -270,7 +270,7 @@ static int delete_passed(struct tree_writer *w, struct span key)
     return key_writes_wait(w->writes, rc);
 }
 
-static int add(struct tree_writer *w, const struct key_change *c, enum removal_kind if_directory)
+static int add(struct tree_writer *w, const struct key_change *c, enum doom if_directory)
 {
     int rc = removals_count(&w->removals) >= w->n_removals_kept + N_REMOVALS
                  ? delete_passed(w, c->key)
@@ -287,7 +287,7 @@ static int add(struct tree_writer *w, const struct key_change *c, enum removal_k
 
 int tree_writer_add(struct tree_writer *w, const struct key_change *c)
 {
-    return add(w, c, REMOVAL_LIVE);
+    return add(w, c, DOOM_LIVE);
 }
 
 int tree_writer_add_planned(struct tree_writer *w, const struct key_change *c, struct usage growth)
@@ -335,7 +335,7 @@ int tree_writer_delete(struct tree_writer *w, const struct step *s, change_end_f
                                  .on_end = on_deleted, .ctx = ctx,   .n_bytes = s->n_freed};
 
     return add(w, &c,
-               key_is_soft_deleted(c.key, s->live_mode) ? REMOVAL_SOFT_DELETED : REMOVAL_LIVE);
+               key_is_soft_deleted(c.key, s->live_mode) ? DOOM_SOFT_DELETED : DOOM_LIVE);
 }
 
 int tree_writer_clear(struct tree_writer *w, struct span key)

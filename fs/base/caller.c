@@ -10,6 +10,7 @@
 #include "common/base/clock.h"
 #include "common/client/round/placement.h"
 #include "fs/base/inspect.h"
+#include "fs/base/program_names.h"
 
 #define WAIT_STEP_US 100000u
 #define COMPANY_US 1000000u /* a rename holds its directories during its lookups too */
@@ -27,6 +28,7 @@ struct callers {
     struct waiter *pool[POOL_MAX];
     unsigned n_pool;
     struct call_tally tally;
+    struct program_names names; /* has its own lock */
     bool stop, sleeps; /* the thread is to end; it waits without a time limit */
     pthread_t thread;
 };
@@ -222,8 +224,10 @@ int callers_new(struct callers **out)
     pthread_cond_init(&c->changed, NULL);
     list_init(&c->all);
     list_init(&c->watched);
+    program_names_init(&c->names);
     err = -pthread_create(&c->thread, NULL, watch, c);
     if (err < 0) {
+        program_names_fini(&c->names);
         pthread_cond_destroy(&c->changed);
         pthread_mutex_destroy(&c->lock);
         free(c);
@@ -245,6 +249,7 @@ void callers_free(struct callers *c)
     pthread_join(c->thread, NULL);
     for (unsigned i = 0; i < c->n_pool; i++)
         waiter_free(c->pool[i]);
+    program_names_fini(&c->names);
     pthread_cond_destroy(&c->changed);
     pthread_mutex_destroy(&c->lock);
     free(c);
@@ -396,6 +401,16 @@ size_t callers_list(struct callers *c, struct call_info *out, size_t max)
     }
     pthread_mutex_unlock(&c->lock);
     return n;
+}
+
+struct authorship caller_authorship(const struct caller *who)
+{
+    const struct caller *program = who->helped != NULL ? who->helped : who;
+    struct authorship by = {.who.uid = program->uid};
+
+    if (program->pid != 0)
+        program_names_find(&program->callers->names, program->pid, &by.who);
+    return by;
 }
 
 uid_t caller_host_uid(const struct caller *who)

@@ -64,6 +64,7 @@ struct batch {
     uint64_t filled;          /* at most this many bytes of the extents are data */
     struct attr_change attrs; /* that come with it */
     struct dating dating;
+    struct remover emptier; /* REPLACE: who has truncated the file */
 
     struct pinned *buffer; /* being filled; its last room_len bytes, at `room`, are free */
     uint8_t *room;

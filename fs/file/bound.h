@@ -51,7 +51,7 @@ int bound_write(struct fs *fs, struct caller *who, struct inode *in, enum reach 
 /* The same write through a handle, for a caller that sends `args` itself. */
 struct bound_write {
     struct write_args args;
-    struct authorship by; /* of a deletion; may be set after bound_write_init() */
+    const struct caller *deleter; /* whom a deletion names; may be set after bound_write_init() */
     /* Private: */
     struct fs *fs;
     struct inode *in;

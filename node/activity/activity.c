@@ -7,7 +7,6 @@
 #include "common/base/log.h"
 #include "common/proto/key_class.h"
 #include "node/activity/admin_changes.h"
-#include "node/activity/removal.h"
 
 #define THROTTLE_US 60000000U
 
@@ -19,15 +18,14 @@ bool log_throttle_admits(struct log_throttle *t, const char *addr)
     return now_us >= due_us && atomic_compare_exchange_strong(slot, &due_us, now_us + THROTTLE_US);
 }
 
-int activity_init(struct activity *a, const char *dir, uint64_t log_len_max)
+int activity_init(struct activity *a)
 {
     a->traffic = traffic_new(clock_real());
-    return a->traffic == NULL ? -ENOMEM : deletion_log_open(dir, log_len_max, &a->deletions);
+    return a->traffic == NULL ? -ENOMEM : 0;
 }
 
 void activity_fini(struct activity *a)
 {
-    deletion_log_close(a->deletions);
     traffic_free(a->traffic);
 }
 
@@ -54,13 +52,10 @@ static bool may_be_author(const struct actor *actor, const struct stored_change 
 
 static void on_stored(void *arg, const struct actor *actor, const struct stored_change *c)
 {
-    struct deletion_entry e;
-
+    (void)arg;
     if (actor == NULL)
         actor = actor_self();
-    if (removal_find(actor, c->key, c->old, c->rec, &e))
-        deletion_log_add(((struct activity *)arg)->deletions, e);
-    else if (admin_key_is_logged(c->key) && may_be_author(actor, c))
+    if (admin_key_is_logged(c->key) && may_be_author(actor, c))
         admin_changes_log(actor, c->key, c->old_value, c->value);
 }
 
@@ -79,36 +74,6 @@ struct replica_observer activity_observer(struct activity *a)
 }
 
 /* --- the doors -------------------------------------------------------------------------------- */
-
-static void note_write(struct activity *a, struct deletion_entry e, const struct write_result *res)
-{
-    if (key_is_internal(e.key) || (res->err < 0 && res->certain))
-        return;
-    e.source = res->err == 0 ? SOURCE_DOOR : SOURCE_DOOR_DOUBT;
-    e.id = res->id;
-    e.process = e.actor.peer->label.process;
-    deletion_log_add(a->deletions, e);
-}
-
-void activity_note_deletion(struct activity *a, const struct actor *actor, struct span key,
-                            const struct write_result *res)
-{
-    note_write(a, (struct deletion_entry){.kind = DELETION_DELETED, .actor = *actor, .key = key},
-               res);
-}
-
-void activity_note_move(struct activity *a, const struct actor *actor, struct span from,
-                        struct span to, const struct write_result *res)
-{
-    struct deletion_entry e = {.kind = DELETION_RENAMED, .actor = *actor, .key = from, .to = to};
-
-    if (res->err < 0 || res->same_file)
-        return;
-    note_write(a, e, res);
-    if (res->existed)
-        note_write(
-            a, (struct deletion_entry){.kind = DELETION_REPLACED, .actor = *actor, .key = to}, res);
-}
 
 void activity_note_refusal(struct activity *a, const char *addr, const char *door)
 {

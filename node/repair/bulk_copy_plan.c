@@ -256,8 +256,22 @@ static struct key_plan plan_catch_up(const struct bulk_copy_opts *o, const struc
     return keep;
 }
 
+/* An entry of the trash never changes, and may have begun with one copy. So any copy will do. */
+static struct key_plan plan_entry(const struct bulk_copy_opts *o, const struct listed_key *k)
+{
+    unsigned source = newest_source(k);
+
+    if (source == NO_SOURCE ||
+        !repair_is_behind(o->part, &k->entries[k->n_peers], &k->entries[source]) ||
+        (o->purpose == COPY_MIGRATION && !move_concerns(o->layout, k->key, o->part->opts->self)))
+        return keep;
+    return copy(k, source, RESCUE_NEWEST);
+}
+
 struct key_plan bulk_copy_plan(const struct bulk_copy_opts *o, const struct listed_key *k)
 {
+    if (key_class_of(k->key) == KEY_TRASH)
+        return plan_entry(o, k);
     if (o->purpose == COPY_RECOVERY)
         return plan_recovery(o, k);
     return o->purpose == COPY_MIGRATION ? plan_migration(o, k) : plan_catch_up(o, k);
@@ -266,6 +280,8 @@ struct key_plan bulk_copy_plan(const struct bulk_copy_opts *o, const struct list
 void bulk_copy_plan_retry(const struct bulk_copy_opts *o, struct span key, unsigned tries,
                           struct rescue_plan *plan)
 {
+    if (key_class_of(key) == KEY_TRASH)
+        return;
     if (o->purpose != COPY_RECOVERY)
         plan->way = RESCUE_SETTLE;
     else if (plan->way == RESCUE_SETTLE && can_fence(o, key)) /* a peer may be unable to store */

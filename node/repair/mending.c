@@ -310,6 +310,19 @@ static void on_brought(void *arg, struct mend_result *res)
     job_healed(arg, res->err == 0 || res->n_mended > 0);
 }
 
+/* A damaged entry of the trash would keep garbage from being collected. True: it is gone. */
+static bool drop_if_entry(const struct job *j)
+{
+    return key_class_of(buf_span(&j->key)) == KEY_TRASH && !j->mending->part->work->stopped &&
+           replica_drop_entry(j->mending->part->opts->replica, buf_span(&j->key)) == 0;
+}
+
+static void on_entry_damaged(void *arg, struct hello_result *res)
+{
+    (void)res;
+    job_healed(arg, drop_if_entry(arg));
+}
+
 static void on_tree_repaired(void *arg, const struct tree_repair_result *res)
 {
     struct job *j = arg;
@@ -321,7 +334,7 @@ static void on_tree_repaired(void *arg, const struct tree_repair_result *res)
         replica_tree_repaired(replica, buf_span(&j->key));
     else if (res->minority)
         replica_abandon_tree(replica, buf_span(&j->key), res->root);
-    job_healed(j, res->err == 0);
+    job_healed(j, res->err == 0 || drop_if_entry(j));
 }
 
 /* --- starting a job --------------------------------------------------------------------------- */
@@ -360,7 +373,7 @@ static bool job_mend(struct job *j, mend_done_fn *done)
     return j->op != NULL;
 }
 
-static bool job_ask_floor(struct job *j)
+static bool job_greet_self(struct job *j, hello_done_fn *done)
 {
     const struct repair_opts *opts = j->mending->part->opts;
     struct hello_args args = {
@@ -371,7 +384,7 @@ static bool job_ask_floor(struct job *j)
         .timeout_ms = REPAIR_TIMEOUT_MS,
     };
 
-    j->op = client_hello(opts->client, &args, on_floor, j);
+    j->op = client_hello(opts->client, &args, done, j);
     return j->op != NULL;
 }
 
@@ -390,9 +403,11 @@ static bool job_start(struct job *j)
         return job_mend(j, on_mended);
     if (has_bad_blocks(j))
         return job_repair_tree(j);
+    if (key_class_of(buf_span(&j->key)) == KEY_TRASH) /* a job ends only from the loop */
+        return job_greet_self(j, on_entry_damaged);
     if (j->tries == 0)
         return job_settle(j);
-    return j->tries % 2 == 1 ? job_ask_floor(j) : job_mend(j, on_brought);
+    return j->tries % 2 == 1 ? job_greet_self(j, on_floor) : job_mend(j, on_brought);
 }
 
 /* Puts heals that have rested long enough back into the queue. */

@@ -33,6 +33,7 @@
 
 #define AGAIN_MIN_US 100000u
 #define AGAIN_MAX_US 5000000u
+#define ENTRY_RETRIES 1U
 /* Before a search goes on without a node that is gone, that one has so long to come back. */
 #define MISSING_US 10000000u
 
@@ -104,12 +105,22 @@ static void rescue_end(struct rescue *r)
     work_end(work);
 }
 
+static bool is_of_trash(const struct rescue *r)
+{
+    return key_class_of(buf_span(&r->key)) == KEY_TRASH;
+}
+
 static void rescue_rest(struct rescue *r)
 {
     release_room(r, ROOM_UNUSED);
     if (r->turn != TURN_NONE) { /* the others need not wait for its pauses */
         r->turn = TURN_NONE;
         r->opts.on_turn(r->opts.arg);
+    }
+    /* Nothing waits for an entry of the trash. Anti-entropy tries it again. */
+    if (is_of_trash(r) && (r->tries >= ENTRY_RETRIES || r->lacked_room)) {
+        rescue_end(r);
+        return;
     }
     if (r->stopped || (r->opts.purpose == COPY_CATCH_UP && (r->tries > 0 || r->lacked_room))) {
         r->gave_up = !r->stopped;
@@ -155,7 +166,7 @@ static void rescue_fail(struct rescue *r, int err, const struct err *why)
         r->why = *why;
     else
         err_set(&r->why, err, "%s", strerror(-err));
-    if (err == -ENOSPC && r->opts.purpose == COPY_MIGRATION && !r->stopped)
+    if (err == -ENOSPC && r->opts.purpose == COPY_MIGRATION && !r->stopped && !is_of_trash(r))
         r->handover = handover_check(r->part, r->opts.layout, buf_span(&r->key), on_handover, r);
     if (r->handover == NULL)
         rescue_rest(r);
@@ -289,7 +300,7 @@ static void rescue_inspect(struct rescue *r)
     struct message m = {.kind = MSG_READ, .key = buf_span(&r->key)};
     struct ask_args args = {.node = r->part->opts->self, .m = &m, .timeout_ms = REPAIR_TIMEOUT_MS};
 
-    if (r->opts.purpose != COPY_RECOVERY)
+    if (r->opts.purpose != COPY_RECOVERY && !is_of_trash(r))
         rescue_ask(r, args, on_inspected);
     else
         rescue_end(r);

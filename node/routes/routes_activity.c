@@ -1,12 +1,11 @@
 /*
- * routes_activity.c - GET /activity and /activity/log, which describe this node, and
- * /activity/overview, which gathers both from all nodes for the page.
+ * routes_activity.c - GET /activity, which describes this node, and /activity/overview, which
+ * gathers that from all nodes for the page.
  */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/activity/merged_log.h"
 #include "common/base/minmax.h"
 #include "common/base/text.h"
 #include "node/replica/tables/grants.h"
@@ -15,8 +14,6 @@
 #define WATCH_S_DEFAULT 10U
 #define DELEGATIONS_LEN_MAX (1U << 20) /* of their list */
 #define OVERVIEW_TIMEOUT_MS 3000U
-#define OVERVIEW_RUNS_MAX 50U
-#define OVERVIEW_US (UINT64_C(86400) * 1000000)
 
 /* --- /activity -------------------------------------------------------------------------------- */
 
@@ -91,81 +88,6 @@ struct task *activity_begin(struct service *s, struct exchange *x, struct span r
     return NULL;
 }
 
-/* --- /activity/log ---------------------------------------------------------------------------- */
-
-enum { PARAM_PATH, PARAM_SINCE, PARAM_CURSOR, PARAM_RECENT, N_PARAMS };
-
-struct log_request {
-    struct task task;
-    struct query_param params[N_PARAMS];
-    struct log_query query;
-    struct loop_job reading;
-};
-
-/* On a worker. */
-static void on_reading(struct loop_job *job)
-{
-    struct log_request *l = container_of(job, struct log_request, reading);
-    struct response r = {.status = 200};
-    int err = deletion_log_read(l->task.service->activity.deletions, &l->query, &r.text);
-
-    if (err < 0) {
-        response_fini(&r);
-        reply_problem(l->task.x, 503, "cannot read the deletion log: %s", strerror(-err));
-        return;
-    }
-    response_header(&r, "Content-Type", "text/plain");
-    kv_add_browser_policy(&r);
-    exchange_reply(l->task.x, &r);
-}
-
-static void log_end(struct task *t)
-{
-    struct log_request *l = container_of(t, struct log_request, task);
-
-    l->reading.fn = on_reading;
-    workers_post(t->service->workers, &l->reading);
-}
-
-static void log_free(struct task *t)
-{
-    query_fini(container_of(t, struct log_request, task)->params, N_PARAMS);
-    free(t);
-}
-
-static int take_number(const struct query_param *p, uint64_t *out, struct err *why)
-{
-    if (p->given && !text_number(buf_span(&p->value), INT64_MAX, out))
-        return err_set(why, -EINVAL, "%s must be a decimal number", p->name);
-    return 0;
-}
-
-struct task *activity_begin_log(struct service *s, struct exchange *x, struct span rest)
-{
-    static const struct task_ops ops = {.end = log_end, .free = log_free};
-    struct log_request *l = only_get(x) ? task_new(sizeof(*l), &ops, s, x) : NULL;
-    struct err why;
-    int err;
-
-    (void)rest;
-    if (l == NULL)
-        return NULL;
-    l->params[PARAM_PATH].name = "path";
-    l->params[PARAM_SINCE].name = "since_us";
-    l->params[PARAM_CURSOR].name = "cursor";
-    l->params[PARAM_RECENT].name = "recent";
-    err = query_parse(exchange_query(x), s->cfg->query_plus, l->params, N_PARAMS, &why);
-    if (err == 0)
-        err = take_number(&l->params[PARAM_SINCE], &l->query.since_us, &why);
-    if (err == 0)
-        err = take_number(&l->params[PARAM_CURSOR], &l->query.cursor, &why);
-    l->query.path = buf_span(&l->params[PARAM_PATH].value);
-    l->query.is_recent = l->params[PARAM_RECENT].given;
-    if (err < 0)
-        reply_bad_query(x, err, &why);
-    return &l->task;
-}
-
 /* --- /activity/overview ----------------------------------------------------------------------- */
 
 struct question {
@@ -180,33 +102,8 @@ struct overview {
     const struct layout *layout;
     struct loop_job merging;
     _Atomic unsigned n_open;
-    struct {
-        struct question clients, log;
-    } nodes[];
+    struct question nodes[];
 };
-
-static int add_runs(struct overview *o, struct json *j)
-{
-    uint64_t now_us = cluster_now(o->task.service->cluster).now_us;
-    struct merged_log log = {0};
-    struct log_page page;
-    int err;
-
-    for (unsigned i = 0; i < o->layout->n_nodes; i++) {
-        struct question *q = &o->nodes[i].log;
-
-        if (layout_is_member(o->layout, i) && q->err == 0)
-            q->err = merged_log_add(&log, i, buf_span(&q->body), &page);
-    }
-    err = merged_log_finish(&log, o->layout, now_us > OVERVIEW_US ? now_us - OVERVIEW_US : 0);
-    merged_log_json(j, &log);
-    field_begin(j, "runs", '[');
-    for (size_t i = 0; err == 0 && i < log.n_runs && i < OVERVIEW_RUNS_MAX; i++)
-        deletion_run_json(j, &log.runs[log.n_runs - 1 - i], NULL);
-    json_end(j, ']');
-    merged_log_fini(&log);
-    return err;
-}
 
 /* On a worker. */
 static void on_merging(struct loop_job *job)
@@ -214,10 +111,8 @@ static void on_merging(struct loop_job *job)
     struct overview *o = container_of(job, struct overview, merging);
     struct buf text = {0};
     struct json j = {.out = &text};
-    int err;
 
     json_begin(&j, '{');
-    err = add_runs(o, &j);
     field_begin(&j, "nodes", '[');
     for (unsigned i = 0; i < o->layout->n_nodes; i++) {
         if (!layout_is_member(o->layout, i))
@@ -225,16 +120,14 @@ static void on_merging(struct loop_job *job)
         json_begin(&j, '{');
         field_text(&j, "id", o->layout->nodes[i].id);
         json_key(&j, "activity");
-        if (o->nodes[i].clients.err == 0 && o->nodes[i].log.err == 0)
-            json_embed(&j, buf_span(&o->nodes[i].clients.body));
+        if (o->nodes[i].err == 0)
+            json_embed(&j, buf_span(&o->nodes[i].body));
         else
             json_none(&j);
         json_end(&j, '}');
     }
     json_end(&j, ']');
     json_end(&j, '}');
-    if (err < 0)
-        text.err = err;
     (void)reply_json(o->task.x, &text);
 }
 
@@ -271,12 +164,9 @@ static void overview_end(struct task *t)
 
     o->merging.fn = on_merging;
     o->n_open = 1;
-    for (unsigned i = 0; i < o->layout->n_nodes; i++) {
-        if (layout_is_member(o->layout, i)) {
-            ask(o, &o->nodes[i].clients, i, "/activity");
-            ask(o, &o->nodes[i].log, i, "/activity/log?recent");
-        }
-    }
+    for (unsigned i = 0; i < o->layout->n_nodes; i++)
+        if (layout_is_member(o->layout, i))
+            ask(o, &o->nodes[i], i, "/activity");
     close_question(o);
 }
 
@@ -284,10 +174,8 @@ static void overview_free(struct task *t)
 {
     struct overview *o = container_of(t, struct overview, task);
 
-    for (unsigned i = 0; i < o->layout->n_nodes; i++) {
-        buf_fini(&o->nodes[i].clients.body);
-        buf_fini(&o->nodes[i].log.body);
-    }
+    for (unsigned i = 0; i < o->layout->n_nodes; i++)
+        buf_fini(&o->nodes[i].body);
     free(o);
 }
 

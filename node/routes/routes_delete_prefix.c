@@ -43,13 +43,6 @@ static void on_deleted(void *arg, int err, const struct err *why)
     (void)reply_json(t->task.x, &text);
 }
 
-static void on_written(struct prefix_deletion *d, struct span key, const struct write_result *res)
-{
-    struct task *t = &container_of(d, struct kv_delete_prefix, deletion)->task;
-
-    activity_note_deletion(&t->service->activity, &t->grant.actor, key, res);
-}
-
 static struct op *start(struct client *c, void *deletion, op_done_fn *done, void *arg)
 {
     return client_delete_prefix(c, deletion, done, arg);
@@ -65,7 +58,7 @@ static void delete_end(struct task *task)
         return;
     }
     t->deletion.list.scope = &task->grant.scope;
-    t->deletion.on_written = on_written;
+    t->deletion.by = actor_relay(&task->grant.actor);
     t->run = (struct run_args){start, &t->deletion};
     err = cluster_run_async(task->service->cluster, &t->run, on_deleted, t);
     if (err < 0)

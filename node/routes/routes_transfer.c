@@ -75,6 +75,7 @@ static int edit_copy(void *ctx, const struct record *source, const struct record
     if (!record_is_live(target))
         next->rec.atime_ns = now;
     (void)attr_find(source->attrs, ATTR_CONTENT_TYPE, (struct span){0}, &type);
+    next->by = actor_relay(&t->task.grant.actor);
     return kv_draft_replacement(t->task.service, next, type, record_encoding(source), &t->attrs);
 }
 
@@ -127,9 +128,6 @@ static void on_done(void *arg, struct write_result *res)
     struct kv_transfer *t = arg;
 
     stamp_directories(t, res);
-    if (t->query.kind == KV_MOVE)
-        activity_note_move(&t->task.service->activity, &t->task.grant.actor,
-                           buf_span(&t->query.source), buf_span(&t->key), res);
     if (res->err == TARGET_DIFFERS || res->err == SOURCE_DIFFERS)
         reply_refused(t, res->err == SOURCE_DIFFERS);
     else if (res->err == -ENOENT)
@@ -170,6 +168,7 @@ static int start_move(struct kv_transfer *t)
         .looks_first =
             c->if_match != NULL || c->if_none_match != NULL || c->if_unmodified_since != NULL,
         .scope = &t->task.grant.scope,
+        .by = actor_relay(&t->task.grant.actor),
     };
     return cluster_move_key_async(t->task.service->cluster, &t->move, on_done, t);
 }

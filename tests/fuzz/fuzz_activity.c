@@ -1,18 +1,17 @@
-/* fuzz_activity.c - the header Kvfs-Client, deletion logs, their merging, and the ids of runs. */
+/* fuzz_activity.c - the header Kvfs-Client, the trash's encodings, and the folding into runs. */
 #include <string.h>
 
-#include "common/activity/merged_log.h"
+#include "common/activity/undo_command.h"
 #include "common/base/text.h"
 #include "tests/fuzz/fuzz.h"
-#include "tests/lib/unit/layouts.h"
 
-static void parse_raw(struct span bytes, const struct layout *l)
+#define EVENTS_MAX 64U
+
+static void parse_actors(struct span bytes)
 {
-    struct peer peer = {0};
-    struct merged_log log = {0};
+    struct peer peer = {0}, peer_again;
+    struct actor actor, again;
     struct buf text = {0};
-    struct log_page page;
-    struct run_id id;
 
     label_parse(bytes, &peer.label);
     CLAIM(peer.label.kind <= CLIENT_NODE && strlen(peer.label.host) <= LABEL_NAME_MAX &&
@@ -20,98 +19,102 @@ static void parse_raw(struct span bytes, const struct layout *l)
     actor_json(&(struct json){.out = &text, .depth = 1},
                &(struct actor){.peer = &peer, .kind = peer.label.kind});
     CLAIM(json_is_utf8(buf_span(&text)));
-    buf_set(&text, bytes);
-    buf_u8(&text, 0);
-    CLAIM(!run_id_parse((const char *)text.data, &id) || id.first_us <= id.last_us);
     buf_clear(&text);
-    log_page_encode(&text, (struct log_page){0});
-    buf_add_span(&text, bytes);
-    (void)merged_log_add(&log, 0, bytes, &page);
-    (void)merged_log_add(&log, 1, buf_span(&text), &page);
-    CLAIM(merged_log_finish(&log, l, 0) == 0);
-    merged_log_fini(&log);
+    if (actor_decode(bytes, &peer, &actor)) {
+        actor_encode(&text, &actor);
+        CLAIM(actor_decode(buf_span(&text), &peer_again, &again));
+        CLAIM(actor_id(&again) == actor_id(&actor));
+    }
     buf_fini(&text);
 }
 
-static struct span draw_name(struct input *in)
+static void parse_trash(struct span bytes)
 {
-    struct span name = input_bytes(in, input_pick(in, 4));
+    struct record rec = {.version = {1, 1}, .generation = 1, .entry = bytes};
+    struct buf again = {0}, key = {0};
+    struct trash_entry entry, entry_again;
+    struct trash_place place;
+    struct removal removal;
 
-    return text_until(&name, '\0');
-}
-
-/* Appends a valid line, and claims that it survives decoding. */
-static void draw_line(struct input *in, struct buf *out)
-{
-    struct span host = draw_name(in);
-    struct peer peer = {0};
-    struct deletion_entry e = {.actor.peer = &peer}, back;
-    struct deletion_memory memory = {0};
-    struct buf again = {0};
-    size_t start = out->len;
-
-    if (host.len > 0)
-        memcpy(peer.label.host, host.data, host.len);
-    e.actor.kind = input_pick(in, N_CLIENT_KINDS);
-    e.time_us = input_u8(in);
-    e.kind = input_pick(in, DELETION_LOSS);
-    e.source = input_pick(in, N_DELETION_SOURCES);
-    e.id = input_pick(in, 4);
-    e.version.counter = input_pick(in, 4);
-    e.process.pid = input_pick(in, 3);
-    e.to = draw_name(in);
-    e.key = draw_name(in);
-    if (e.key.len == 0)
-        e.key = span_str("k");
-    deletion_encode(out, &e);
-    CLAIM(deletion_decode(span_of(out->data + start, out->len - start - 1), &memory, &back) == 0);
-    deletion_encode(&again, &back);
-    CLAIM(span_eq(back.key, e.key) && span_eq(buf_span(&again), text_from(buf_span(out), start)));
-    deletion_memory_fini(&memory);
+    if (removal_decode(bytes, &removal)) {
+        removal_encode(&again, &removal);
+        CLAIM(span_eq(buf_span(&again), bytes));
+    }
+    buf_clear(&again);
+    if (key_trash_place(bytes, &place)) {
+        key_of_trash(&again, place);
+        CLAIM(span_eq(buf_span(&again), bytes) && key_check_stored(bytes) == 0);
+    }
+    buf_clear(&again);
+    if (trash_entry_of(&rec, &entry)) {
+        key_of_trash(&key, (struct trash_place){span_str("k"), 0, entry.removal.stamp});
+        trash_entry_encode(&again, buf_span(&key), &entry);
+        CLAIM(record_decode(buf_span(&again), buf_span(&key), &rec) == 0);
+        CLAIM(trash_entry_of(&rec, &entry_again) && span_eq(entry_again.author, entry.author));
+    }
     buf_fini(&again);
+    buf_fini(&key);
 }
 
-static void merge_valid(struct input *in, const struct layout *l)
+static struct trash_event draw_event(struct input *in, const struct trash_entry *entry)
 {
-    struct buf pages[3] = {{0}}, text = {0};
-    struct merged_log log = {0};
-    struct log_page page;
-    uint64_t n_keys = 0;
+    static const uint8_t authors[][3] = {{CLIENT_HTTP}, {CLIENT_S3}};
+    struct span name = input_bytes(in, input_pick(in, 4));
+    struct trash_event e = {.fate = TRASH_KEPT, .name = text_until(&name, '\0'), .entry = entry};
+    unsigned author = input_pick(in, 3);
 
-    for (unsigned i = 0; i < 3; i++)
-        log_page_encode(&pages[i], (struct log_page){.begins_us = 1});
-    while (in->len > 0)
-        draw_line(in, &pages[input_pick(in, 3)]);
-    for (unsigned i = 0; i < 3; i++) {
-        CLAIM(merged_log_add(&log, i, buf_span(&pages[i]), &page) == 0);
-        buf_fini(&pages[i]);
-    }
-    CLAIM(merged_log_finish(&log, l, 0) == 0);
-    for (const struct deletion_run *run = log.runs; run < log.runs + log.n_runs; run++) {
-        struct run_id id;
+    e.time_us = input_u8(in) * (RUN_PAUSE_US / 8);
+    e.removal.kind = 1 + input_pick(in, N_REMOVAL_KINDS - 1);
+    e.removal.who = (struct remover){.client = input_pick(in, 3), .pid = input_pick(in, 3)};
+    e.removal.who.program[0] = (char)(input_pick(in, 2) * 0xe9);
+    e.author = author < 2 ? span_of(authors[author], 3) : (struct span){0};
+    return e;
+}
 
-        CLAIM(run_id_parse(run_id_text(run).text, &id) && id.tag == deletion_tag(run->first) &&
-              id.first_us == run->first->time_us && id.last_us == run->last_us);
-        CLAIM(span_has_prefix(run->first->key, run->shared));
-        deletion_run_json(&(struct json){.out = &text}, run, NULL);
-        n_keys += run->n_keys;
+static void fold(struct input *in)
+{
+    struct trash_event events[EVENTS_MAX];
+    struct trash_entry entry = {0};
+    struct runs runs = {0};
+    struct buf text = {0};
+    uint64_t n = 0, n_keys = 0;
+
+    for (; n < EVENTS_MAX && in->len > 0; n++) {
+        events[n] = draw_event(in, &entry);
+        CLAIM(runs_add(&runs, &events[n]) == 0);
     }
-    CLAIM(n_keys == log.n_events && json_is_utf8(buf_span(&text)));
-    merged_log_fini(&log);
+    CLAIM(runs_finish(&runs) == 0);
+    for (const struct trash_event *e = events; e < events + n; e++) {
+        const struct run *run = runs_find(&runs, e);
+
+        CLAIM(run != NULL && run->first_us <= e->time_us && e->time_us <= run->last_us);
+        CLAIM(span_has_prefix(e->name, buf_span(&run->parts[e->removal.kind].shared)));
+    }
+    for (const struct run *run = runs.all; run < runs.all + runs.n; run++) {
+        for (const struct run *earlier = runs.all; earlier < run; earlier++)
+            CLAIM(earlier->author != run->author ||
+                  earlier->last_us + RUN_PAUSE_US < run->first_us);
+        for (enum removal_kind kind = 1; kind < N_REMOVAL_KINDS; kind++) {
+            n_keys += run->parts[kind].n_keys;
+            run_json(&(struct json){.out = &text}, run, kind, NULL);
+            (void)undo_command_add(&text, run, kind);
+        }
+    }
+    CLAIM(n_keys == n && json_is_utf8(buf_span(&text)));
+    runs_fini(&runs);
     buf_fini(&text);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    static const char *const ids[] = {"a", "b", "c"};
-    static struct layout *layout;
     struct input in = {data, size};
+    unsigned choice = input_pick(&in, 3);
 
-    if (layout == NULL)
-        layout = test_layout(ids, 3, 1, (enum ring_hash)0, 3);
-    if (input_pick(&in, 2) == 0)
-        merge_valid(&in, layout);
+    if (choice == 0)
+        fold(&in);
+    else if (choice == 1)
+        parse_actors(input_rest(&in));
     else
-        parse_raw(input_rest(&in), layout);
+        parse_trash(input_rest(&in));
     return 0;
 }

@@ -589,6 +589,7 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
     case MSG_PAUSE:
     case MSG_RESUME:
     case MSG_VIEW:
+    case MSG_TRASH:
     case MSG_USAGE:
     case MSG_TURN:
     case MSG_DELEGATE:

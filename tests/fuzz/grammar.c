@@ -28,6 +28,7 @@ static const struct {
     {MSG_REAP, MSG_DROPS, KEY_NONE},
     {MSG_TURN, 0, KEY_ONE},
     {MSG_DELEGATE, 0, KEY_NONE},
+    {MSG_TRASH, MSG_DELIMITER | MSG_NO_SKIP, KEY_PREFIX},
 };
 
 static const struct {
@@ -323,7 +324,7 @@ void grammar_request(struct input *in, uint64_t ring, struct made *made, struct 
         m.incarnation = pick_number(in);
         m.recovering = how & 128 ? NODE_RECOVERING : how & 16 ? NODE_ANNOUNCING : NODE_WHOLE;
     }
-    if (m.kind == MSG_LIST || m.kind == MSG_KEYS)
+    if (m.kind == MSG_LIST || m.kind == MSG_KEYS || m.kind == MSG_TRASH)
         m.start_after = pick_position(in);
     if (m.kind == MSG_DIGEST) {
         m.group = how & 128 ? input_pick(in, DIGEST_GROUPS) : MESSAGE_GROUP_NONE;

@@ -171,6 +171,7 @@ static enum answer_kind fitting(enum message_kind kind)
     case MSG_PAUSE:
     case MSG_RESUME:
     case MSG_VIEW:
+    case MSG_TRASH:
         return ANS_VIEW;
     case MSG_USAGE:
         return ANS_USAGE;

@@ -51,7 +51,6 @@ REQUESTS = [
     ("GET /passes/scrub", ADMINS),
     ("POST /passes/expire", ADMINS),
     ("GET /activity", ADMINS),
-    ("GET /activity/log", ADMINS),
     ("GET /activity/overview", ADMINS),
     ("GET /kv/team/a", VALID),
     ("GET /kv/team%2Fa", VALID),

@@ -488,7 +488,7 @@ static void rmdir_does_not_write_the_marker_of_a_directory_with_keys(void **stat
 }
 
 /* The steps of an rmdir of d on mount b, between the writes of mount a. */
-struct removal {
+struct deletion {
     struct world *w;
     struct record_copy marker;
     bool has_given_back;
@@ -496,7 +496,7 @@ struct removal {
 
 static void give_marker_back(void *arg)
 {
-    struct removal *r = arg;
+    struct deletion *r = arg;
     struct mounted *b = &r->w->b;
 
     assert_false(is_stored(r->w, "d/new")); /* mount a has withdrawn it */
@@ -506,7 +506,7 @@ static void give_marker_back(void *arg)
 
 static void take_marker(void *arg)
 {
-    struct removal *r = arg;
+    struct deletion *r = arg;
 
     assert_int_equal(marker_peek(r->w->b.fs, &r->w->b.root, span_str("d/"), &r->marker), 0);
     testbed_delete(r->w->bed, "d/");
@@ -516,7 +516,7 @@ static void take_marker(void *arg)
 static void a_withdrawn_key_is_stored_again_if_rmdir_has_seen_it_and_failed(void **state)
 {
     struct world *w = *state;
-    struct removal r = {.w = w};
+    struct deletion r = {.w = w};
     struct fs_entry dir, e;
     struct span value;
 
@@ -536,7 +536,7 @@ static void a_withdrawn_key_is_stored_again_if_rmdir_has_seen_it_and_failed(void
 /* As a mount does whose rename has added a key, if it has never read the extended attributes. */
 static void add_key_and_stand_in(void *arg)
 {
-    struct removal *r = arg;
+    struct deletion *r = arg;
     struct mounted *b = &r->w->b;
 
     testbed_put(r->w->bed, "d/new", "theirs");
@@ -549,7 +549,7 @@ static void add_key_and_stand_in(void *arg)
 static void a_failed_rmdir_leaves_the_attributes_although_another_mount_was_first(void **state)
 {
     struct world *w = *state;
-    struct removal r = {.w = w};
+    struct deletion r = {.w = w};
     struct buf label = {0};
     struct fs_entry dir;
 

@@ -177,6 +177,19 @@ static enum mutation_outcome evaluate(const struct task *t, const struct record 
     return redo_outcome(t->a->set, t->rd, cur, other_appliers(t));
 }
 
+static void state_removal(const struct task *t, const struct task *arrival, struct draft *next)
+{
+    const struct removal *stated = &t->rd->removal;
+
+    next->by = (struct authorship){.who = stated->who, .is_other = t->rd->report == NULL};
+    next->removes.stamp = stated->stamp;
+    next->removes.repeated = stated->repeated;
+    if (arrival != NULL && !record_is_alias(&t->rd->after))
+        next->removes.kind = REMOVAL_RENAMED;
+    else if (stated->kind != REMOVAL_RENAMED) /* otherwise its new name has gone too */
+        next->removes.kind = stated->kind;
+}
+
 static int change_edit(void *ctx, const struct record *cur, struct value cur_value,
                        struct draft *next)
 {
@@ -187,10 +200,7 @@ static int change_edit(void *ctx, const struct record *cur, struct value cur_val
     if (evaluate(t, cur) != MUTATION_PENDING)
         return -EALREADY;
     next->rec = t->rd->after;
-    if (redo_deletes(t->rd)) {
-        next->by = tombstone_process(&t->rd->after);
-        next->by.is_other = t->rd->report == NULL; /* it is replayed */
-    }
+    state_removal(t, arrival, next);
     next->patch = &t->rd->patch;
     /* The forward lets other mounts' writers follow a file that moves to another key. */
     if (arrival != NULL && !record_is_alias(&t->rd->after))

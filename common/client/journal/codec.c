@@ -55,10 +55,27 @@ static void encode_extents(struct buf *table, const struct patch *p, struct jour
     }
 }
 
+static void encode_after(struct buf *out, const struct redo *rd)
+{
+    struct record after = rd->after;
+    struct buf notes = {0};
+
+    if (rd->removal.kind != REMOVAL_NONE) {
+        notes_with_removal(&notes, (struct span){0}, &rd->removal);
+        after.notes = buf_span(&notes);
+        after.generation += after.generation == 0; /* notes need one */
+    }
+    if (notes.err < 0)
+        out->err = notes.err;
+    else
+        record_encode(out, rd->key, &after);
+    buf_fini(&notes);
+}
+
 static void encode_change(struct buf *table, const struct redo *rd, struct buf *scratch)
 {
     buf_clear(scratch);
-    record_encode(scratch, rd->key, &rd->after);
+    encode_after(scratch, rd);
     if (scratch->err < 0)
         table->err = scratch->err;
     buf_bytes16(table, rd->key);
@@ -169,6 +186,8 @@ static void decode_change(struct cursor *c, struct redo *rd)
     if (record_decode(cursor_bytes32(c), rd->key, &rd->after) < 0 || rd->after.size > 0 ||
         ballot_is_none(rd->after.version))
         c->err = -EBADMSG;
+    rd->removal = record_removal(&rd->after);
+    rd->after.notes = rd->after.entry = (struct span){0};
     rd->same_value = cursor_u8(c) != 0;
     rd->patch.keep = cursor_u64(c);
     rd->patch.size = cursor_u64(c);

@@ -72,13 +72,9 @@ static struct record bare(const struct record *r)
 {
     const struct ballot version = {.counter = 1, .proposer = 1};
 
-    if (r->flags & RECORD_TOMBSTONE) {
-        struct record dead = {
+    if (r->flags & RECORD_TOMBSTONE)
+        return (struct record){
             .version = version, .flags = RECORD_TOMBSTONE, .mtime_ns = r->mtime_ns};
-
-        tombstone_set_process(&dead, tombstone_process(r));
-        return dead;
-    }
     return (struct record){.version = version,
                            .mode = r->mode,
                            .uid = r->uid,
@@ -100,8 +96,11 @@ static void add_change(struct redo_set *set, struct mutation *m)
     const struct patch *p = &m->patch;
 
     assert(set->n <= JOURNAL_MUTATIONS_MAX);
-    *rd = (struct redo){
-        .key = m->key, .base = base_of(m->key, m->before), .after = bare(m->after), .report = m};
+    *rd = (struct redo){.key = m->key,
+                        .base = base_of(m->key, m->before),
+                        .after = bare(m->after),
+                        .removal = m->removal,
+                        .report = m};
     if (rd->base.last_write == 0)
         rd->base.last_write = m->last_write;
     if (redo_deletes(rd))

@@ -21,6 +21,7 @@ struct redo {
     struct span key;
     struct base base;
     struct record after;     /* without value, history and notes */
+    struct removal removal;  /* as in a mutation */
     struct patch patch;      /* its extents are the redo set's */
     bool same_value;         /* it keeps the base's value as it is */
     struct mutation *report; /* gets the outcome; NULL in a replay */

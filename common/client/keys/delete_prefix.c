@@ -47,9 +47,12 @@ static void on_listed(void *arg, struct list_result *res)
 
 static int edit(void *ctx, const struct record *cur, struct value cur_value, struct draft *next)
 {
+    const struct deleting *del = ctx;
+
     (void)cur_value;
+    next->by = del->d->by;
     next->rec = (struct record){.flags = RECORD_TOMBSTONE,
-                                .mtime_ns = (int64_t)client_time(ctx).now_us * 1000};
+                                .mtime_ns = (int64_t)client_time(del->job.op.c).now_us * 1000};
     return record_is_live(cur) ? 0 : -ENOENT;
 }
 
@@ -59,7 +62,7 @@ static struct op *start(struct client *c, void *ctx, struct span key, write_done
     struct deleting *del = ctx;
     struct write_args args = {.key = key,
                               .edit = edit,
-                              .ctx = c,
+                              .ctx = del,
                               .scope = del->d->list.scope,
                               .as_keys = true,
                               .timeout_ms = del->d->list.timeout_ms};
@@ -72,8 +75,6 @@ static bool ended(struct client *c, void *ctx, struct span key, const struct wri
 {
     struct deleting *del = ctx;
 
-    if (del->d->on_written != NULL)
-        del->d->on_written(del->d, key, res);
     del->d->n_deleted += res->err == 0;
     if (res->err < 0 && res->err != -ENOENT && del->err == 0)
         del->err = err_set(&del->why, res->err, "%.100s: %s", log_quote(key.data, key.len),

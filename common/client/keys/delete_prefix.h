@@ -6,8 +6,7 @@
 
 struct prefix_deletion {
     struct list_args list; /* the page; without a delimiter */
-    /* Gets the result of each write. May be NULL. */
-    void (*on_written)(struct prefix_deletion *d, struct span key, const struct write_result *res);
+    struct authorship by;  /* as in a draft */
     /* Results. The caller zeroes them before, and finishes `next`. */
     bool listed;        /* until then nothing is written */
     uint64_t n_deleted; /* also after an error, which may have deleted more */

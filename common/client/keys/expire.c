@@ -31,6 +31,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     if (marker_is_moving(next->key, cur)) /* it holds the state of that move */
         return -EBUSY;
     next->rec = (struct record){.flags = RECORD_TOMBSTONE, .mtime_ns = cur->expires_ns};
+    next->removes.kind = REMOVAL_EXPIRED; /* a marker may only be soft-deleted */
     return 0;
 }
 

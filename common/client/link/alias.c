@@ -1,8 +1,8 @@
 /*
  * alias.c - replaces a dangling alias by a tombstone. A link id never returns to its home, so
  * anybody may do that at any time. A forward keeps the file within reach of those who opened it by
- * this name. If a reader was faster than the client that deleted the name, that client signs the
- * reader's tombstone, so that the deletion log names it.
+ * this name. If a reader was faster than the client that deleted the name, that client claims the
+ * reader's removal, so that the trash names it.
  */
 #include "common/client/link/link_impl.h"
 
@@ -34,15 +34,16 @@ static int remove_edit(void *ctx, const struct record *cur, struct value cur_val
                        struct draft *next)
 {
     const struct dangling *d = ctx;
-    struct span to;
+    struct removal last = record_removal(cur);
+    bool claims = !d->by.is_other && !record_is_live(cur) && last.kind == REMOVAL_DELETED &&
+                  last.who.client == 0 && record_forward(cur, d->alias.file, &(struct span){0});
 
     (void)cur_value;
-    next->by = d->by;
-    next->by.claims =
-        !d->by.is_other && tombstone_is_unclaimed(cur) && record_forward(cur, d->alias.file, &to);
-    if (!next->by.claims && !record_is_alias_of(cur, &d->alias))
+    if (!claims && !record_is_alias_of(cur, &d->alias))
         return LINKS_CHANGED;
-    next->rec = next->by.claims ? *cur : tombstone_of(d, cur, next->notes);
+    next->by = d->by;
+    next->removes.stamp = claims ? last.stamp : 0;
+    next->rec = claims ? *cur : tombstone_of(d, cur, next->notes);
     return next->notes->err;
 }
 
@@ -57,36 +58,36 @@ struct op *dangling_remove(struct client *c, struct span key, struct dangling *d
 
 /* --- in the background ------------------------------------------------------------------------ */
 
-struct removal {
+struct tidying {
     struct job job;
     struct dangling dangling; /* borrows from `home` */
     struct buf home;
-    enum { REMOVAL_RESERVED, REMOVAL_OUTBID, REMOVAL_DONE } phase;
+    enum { TIDYING_RESERVED, TIDYING_OUTBID, TIDYING_DONE } phase;
 };
 
 static void on_removed(void *arg, struct write_result *res)
 {
-    struct removal *r = arg;
-    bool is_open = r->phase == REMOVAL_RESERVED && res->err < 0 && res->err != LINKS_CHANGED;
+    struct tidying *r = arg;
+    bool is_open = r->phase == TIDYING_RESERVED && res->err < 0 && res->err != LINKS_CHANGED;
 
-    r->phase = is_open ? REMOVAL_OUTBID : REMOVAL_DONE;
+    r->phase = is_open ? TIDYING_OUTBID : TIDYING_DONE;
     job_resume(r, 0, NULL);
 }
 
-static void removal_step(struct job *job)
+static void tidying_step(struct job *job)
 {
-    struct removal *r = (struct removal *)job;
+    struct tidying *r = (struct tidying *)job;
     struct span key = buf_span(&job->op.key);
 
-    if (r->phase == REMOVAL_OUTBID)
+    if (r->phase == TIDYING_OUTBID)
         job_await(job, dangling_remove(job->op.c, key, &r->dangling, 0, on_removed, r));
     else
         job_finish(job, 0);
 }
 
-static void removal_finish(struct job *job, int err)
+static void tidying_finish(struct job *job, int err)
 {
-    struct removal *r = (struct removal *)job;
+    struct tidying *r = (struct tidying *)job;
 
     (void)err;
     buf_fini(&r->home);
@@ -94,12 +95,12 @@ static void removal_finish(struct job *job, int err)
 
 bool dangling_remove_soon(struct client *c, struct span key, const struct dangling *d)
 {
-    static const struct job_type type = {sizeof(struct removal), OP_OF_KEY, removal_step,
-                                         removal_finish};
+    static const struct job_type type = {sizeof(struct tidying), OP_OF_KEY, tidying_step,
+                                         tidying_finish};
     struct write_args args = {
         .key = key, .edit = remove_edit, .out_of_turn = true, .one_try = true};
     struct reservations *table = c->opts.reservations;
-    struct removal *r;
+    struct tidying *r;
 
     if (c->stopped || table == NULL ||
         ballot_is_none(reservations_peek(table, key, transport_now_us(c->opts.transport))))

@@ -41,6 +41,7 @@ struct rename_args {
     bool exempt;               /* as in write_args */
     enum deferral deferral;    /* likewise */
     const struct scope *scope; /* as in read_args */
+    struct authorship by;      /* as in a draft */
 };
 /*
  * Moves a value to another key atomically. args is borrowed until done(), which gets the result of

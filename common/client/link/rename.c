@@ -125,6 +125,7 @@ static int publish(void *ctx, const struct write_result *sources, const struct r
         out->forward.file = record_file_id(target);
         out->forward.key = r->to_moved.id != 0 ? r->args->from : r->to.home;
     }
+    out->removes = r->to_moved.id != 0 ? REMOVAL_RENAMED : REMOVAL_REPLACED;
     err = edit_target(r, moved, target, out->rec);
     if (r->from.id != 0)
         *out->rec = record_as_alias(moved, &r->from_moved);
@@ -149,6 +150,7 @@ static bool plan_transaction(struct renaming *r)
                               .claim = claim,
                               .publish = publish,
                               .ctx = r,
+                              .by = &r->args->by,
                               .timeout_ms = r->args->timeout_ms,
                               .in_bulk = r->args->in_bulk,
                               .exempt = r->args->exempt};

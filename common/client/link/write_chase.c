@@ -101,6 +101,7 @@ static int draft_unlink(struct chase *ch, const struct record *cur, struct draft
     buf_clear(next->notes);
     buf_clear(&ch->ids);
     *next = write_draft_of(next->key, cur, next->notes);
+    next->by = ch->link.by;
     next->same_value = true;
     next->rec.ctime_ns = ctime_next_in_cluster(cur->ctime_ns, ch->link.deleted_ns);
     return record_relink(&next->rec, (struct relink){.dropped = ch->link.alias.id}, &ch->ids);
@@ -262,7 +263,7 @@ static void remove_alias(struct chase *ch)
     record_copy_fini(&ch->res.rec);
     pinned_unref(ch->res.pinned);
     ch->res.pinned = NULL;
-    outcomes_add_unlink(c->opts.outcomes, ch->link.alias.id, ch->link.by);
+    outcomes_add_author(c->opts.outcomes, ch->link.alias.id, &ch->link.by);
     if (dangling_remove_soon(c, name_of(ch), &ch->link)) {
         ch->res.rec_is = WRITE_SUPERSEDED;
         job_finish(&ch->job, 0);

@@ -177,6 +177,7 @@ static int start_rename(struct drain *d, struct item *it)
                                       .check = check_source,
                                       .edit = edit_target,
                                       .ctx = it,
+                                      .by = d->args->by,
                                       .in_bulk = true,
                                       .exempt = true};
     op = it->to.err == 0 ? client_rename(d->job.op.c, &it->rename, on_renamed, slot) : NULL;

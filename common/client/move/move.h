@@ -38,7 +38,8 @@ struct move_args {
     const struct record *leaves;
     int64_t ctime_ns; /* of the moved directory */
     enum deferral deferral;
-    bool exempt; /* as in write_args */
+    bool exempt;          /* as in write_args */
+    struct authorship by; /* as in a draft */
     /* These run on the client's thread, and may be NULL. */
     int (*may_commit)(void *ctx); /* an error ends the move with nothing moved */
     void (*wrote)(void *ctx, struct span key, const struct write_result *res);

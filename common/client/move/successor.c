@@ -157,6 +157,7 @@ struct op *place_successor(struct client *c, const struct move_args *args, struc
     s->kind = decode(claim.successor, &s->whiteout);
     s->phase = s->kind != SUCCESSOR_NONE ? PHASE_READ : PHASE_DONE;
     s->rename = (struct rename_args){.from = file_key_of(args->to),
+                                     .by = args->by,
                                      .to = file_key_of(args->from),
                                      .check = check_version,
                                      .edit = keep_target,

@@ -290,6 +290,12 @@ static void accept_send(struct write_op *w, struct round *r, unsigned i)
 
     abridge(w, r->legs[i].node, &m);
     m.flags |= w->args.unstamped ? MSG_UNSTAMPED : 0;
+    if (w->at.authored != 0)
+        extension_set(&m.ext, EXT_AUTHOR, w->at.authored);
+    if (w->at.authored != 0 && w->at.author.relayed_len > 0) {
+        extension_set(&m.ext, EXT_RELAYED, 0);
+        m.ext.relayed = span_of(w->at.author.relayed, w->at.author.relayed_len);
+    }
     if (i < w->to.n_fit) /* a hedge does not hide that a replica is down */
         report_of(w, r->legs[i].node)->state = REPORT_PENDING;
     r->legs[i].call.spare = is_spare(w, r);

@@ -11,7 +11,7 @@
 
 #define N_SLOTS 4096u
 #define N_WAYS 16u
-#define N_UNLINKS 1024u
+#define N_AUTHORS 1024u
 
 struct slot {
     struct ballot id;
@@ -24,11 +24,9 @@ struct outcomes {
     pthread_mutex_t lock;
     uint64_t n_added;
     struct slot slots[N_SLOTS];
-    uint64_t n_unlinks;
-    struct unlink {
-        uint64_t link_id;
-        struct authorship by;
-    } unlinks[N_UNLINKS]; /* a ring, so that no recent one is displaced */
+    uint64_t n_authors;
+    uint64_t author_ids[N_AUTHORS]; /* a ring, so that no recent one is displaced */
+    struct authorship authors[N_AUTHORS];
 };
 
 struct outcomes *outcomes_new(void)
@@ -114,21 +112,30 @@ struct rename_facts outcomes_add(struct outcomes *o, struct rename_ref ref,
     return facts;
 }
 
-void outcomes_add_unlink(struct outcomes *o, uint64_t link_id, struct authorship by)
+void outcomes_add_author(struct outcomes *o, uint64_t id, const struct authorship *by)
 {
     pthread_mutex_lock(&o->lock);
-    o->unlinks[o->n_unlinks++ % N_UNLINKS] = (struct unlink){link_id, by};
+    o->author_ids[o->n_authors % N_AUTHORS] = id;
+    o->authors[o->n_authors++ % N_AUTHORS] = *by;
     pthread_mutex_unlock(&o->lock);
 }
 
-struct authorship outcomes_get_unlink(struct outcomes *o, uint64_t link_id)
+struct authorship outcomes_get_author(struct outcomes *o, uint64_t id)
 {
     struct authorship by = {.is_other = true};
 
     pthread_mutex_lock(&o->lock);
-    for (unsigned i = 0; i < N_UNLINKS; i++)
-        if (o->unlinks[i].link_id == link_id)
-            by = o->unlinks[i].by;
+    for (uint64_t n = o->n_authors; n > 0 && n + N_AUTHORS > o->n_authors; n--) {
+        if (o->author_ids[(n - 1) % N_AUTHORS] == id) {
+            by = o->authors[(n - 1) % N_AUTHORS];
+            break;
+        }
+    }
     pthread_mutex_unlock(&o->lock);
     return by;
+}
+
+uint64_t rename_author_id(struct ballot rename)
+{
+    return hash_fmix64(rename.counter) ^ rename.proposer;
 }

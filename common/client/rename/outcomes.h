@@ -23,9 +23,13 @@ struct rename_facts outcomes_get(struct outcomes *o, struct rename_ref ref);
 struct rename_facts outcomes_add(struct outcomes *o, struct rename_ref ref,
                                  struct rename_facts facts);
 
-/* Notes who has deleted the name with this link id, for whichever client removes its alias. */
-void outcomes_add_unlink(struct outcomes *o, uint64_t link_id, struct authorship by);
+/*
+ * Notes who has begun a removal, for whichever client of this process completes it. id: the link id
+ * of a deleted name, or that of rename_author_id().
+ */
+void outcomes_add_author(struct outcomes *o, uint64_t id, const struct authorship *by);
 /* Returns that, or else `is_other`. */
-struct authorship outcomes_get_unlink(struct outcomes *o, uint64_t link_id);
+struct authorship outcomes_get_author(struct outcomes *o, uint64_t id);
+uint64_t rename_author_id(struct ballot rename);
 
 #endif

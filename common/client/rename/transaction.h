@@ -17,6 +17,7 @@ struct publication {
     /* Starts out as the first source. Unless it is made an alias, it gets that source's value. */
     struct record *rec;
     struct note forward; /* if its file is set: where a file that loses this name can be found */
+    enum removal_kind removes; /* what happens to that file, if it has this name */
 };
 
 /* The callbacks run once per try, like an edit_fn; an error from them ends the transaction. */
@@ -31,6 +32,7 @@ struct transaction {
     int (*publish)(void *ctx, const struct write_result *sources, const struct record *target,
                    struct publication *out);
     void *ctx;
+    const struct authorship *by; /* NULL: it removes nothing */
     uint32_t timeout_ms; /* of each write; 0: the client's */
     /* The caller is likely to write the sources next, which then clears them at no cost. */
     bool clears_late;

@@ -7,6 +7,7 @@
 #include "common/client/register/write.h"
 #include "common/client/rename/intent.h"
 #include "common/client/round/delegate.h"
+#include "common/proto/key_class.h"
 
 #define GRACE_US 500000u /* for a renamer to write its target */
 
@@ -97,6 +98,46 @@ static void ask_target(struct write_op *w, struct span target, bool aborts)
         w->sub->parent = &w->op;
 }
 
+/* A home that moves to or from its internal key keeps its names, and so is no removal. */
+static enum removal_kind kind_of_effect(struct span key, const struct record *old,
+                                        const struct record *left, struct span to)
+{
+    if (record_effect(old).kind == EFFECT_RELINK)
+        return record_is_live(left) ? REMOVAL_NONE : REMOVAL_DELETED;
+    if (key_is_internal(key) || key_is_internal(to) ||
+        (record_is_live(left) && record_file_id(left) == record_file_id(old)))
+        return REMOVAL_NONE;
+    return REMOVAL_RENAMED;
+}
+
+/* Gives cur the effect of its committed intent, with the removal that this is. 0 or -ENOMEM. */
+static int resolve_committed(struct write_op *w, struct rename_ref intent)
+{
+    struct record_copy old = w->at.cur;
+    struct authorship by = outcomes_get_author(w->op.c->opts.outcomes, rename_author_id(intent.id));
+    struct removal removal = {0};
+    struct buf notes = {0};
+    int err = record_copy(&old.rec, &w->at.cur);
+
+    if (err < 0)
+        return err;
+    err = record_resolve(&w->at.cur, true);
+    if (err == 0)
+        removal.kind = kind_of_effect(intent.from, &old.rec, &w->at.cur.rec, intent.to);
+    if (removal.kind != REMOVAL_NONE) {
+        struct record left = w->at.cur.rec;
+
+        removal = write_removal_of(w, &old.rec, &by, removal);
+        notes_with_removal(&notes, left.notes, &removal);
+        left.notes = buf_span(&notes);
+        left.generation += left.generation == 0; /* notes need one */
+        err = notes.err < 0 ? notes.err : record_replace(&w->at.cur, &left);
+    }
+    buf_fini(&notes);
+    record_copy_fini(&old);
+    return err;
+}
+
 bool write_resolve_intent(struct write_op *w)
 {
     enum rename_outcome outcome;
@@ -118,7 +159,8 @@ bool write_resolve_intent(struct write_op *w)
     buf_add_span(&w->at.resolved_to, intent.to);
     if (w->at.resolved_to.err < 0 ||
         (w->at.reserved && record_copy(&w->at.cur.rec, &w->at.unresolved) < 0) ||
-        record_resolve(&w->at.cur, outcome == RENAME_COMMITTED) < 0) {
+        (outcome == RENAME_COMMITTED ? resolve_committed(w, intent)
+                                     : record_resolve(&w->at.cur, false)) < 0) {
         write_finish(w, -ENOMEM);
         return false;
     }

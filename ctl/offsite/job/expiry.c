@@ -15,7 +15,7 @@
 
 #define N_AT_ONCE 2000U /* later runs remove the rest */
 
-struct removal {
+struct deletion {
     struct expiry *expiry;
     struct history before;
     bool *is_due; /* for each of those */
@@ -62,7 +62,7 @@ static bool is_earlier(const struct saved_backup *b, const struct saved_backup *
     return backup_is_of_series(b, newest) && b->run <= newest->run;
 }
 
-static int choose_by_rule(struct removal *r, struct err *err)
+static int choose_by_rule(struct deletion *r, struct err *err)
 {
     struct buf text = {0};
     int rc = ask_for_plan(r->expiry, &text, err);
@@ -86,7 +86,7 @@ static int choose_by_rule(struct removal *r, struct err *err)
 
 static int spare_backup_of(void *removal, const struct restore_record *restore)
 {
-    struct removal *r = removal;
+    struct deletion *r = removal;
 
     for (size_t i = 0; i < r->before.n; i++) {
         const struct saved_backup *b = &r->before.backups[i];
@@ -111,7 +111,7 @@ static void add_id(struct buf *ids, const struct saved_backup *b)
 /* Reads the restores anew in each attempt, since the repository may be locked for an hour. */
 static int forget_due(void *removal, struct err *err)
 {
-    struct removal *r = removal;
+    struct deletion *r = removal;
     struct command_line c = r->expiry->job->repository.restic;
     int rc = restore_records_visit(r->expiry->job->cluster, spare_backup_of, r, err);
     struct buf ids = {0};
@@ -128,13 +128,13 @@ static int forget_due(void *removal, struct err *err)
     return rc > 0 ? RESTIC_FAILED : rc;
 }
 
-static bool has_due(const struct removal *r)
+static bool has_due(const struct deletion *r)
 {
     return memchr(r->is_due, true, r->before.n) != NULL;
 }
 
 /* Returns how many snapshots are gone. */
-static size_t report_removed(struct removal *r)
+static size_t report_removed(struct deletion *r)
 {
     struct expiry *x = r->expiry;
     size_t n = 0;
@@ -189,7 +189,7 @@ static int free_space(const struct expiry *x, struct history *h, size_t n_remove
     return rc > 0 ? RESTIC_FAILED : rc;
 }
 
-static int remove_due(struct removal *r, struct err *err)
+static int remove_due(struct deletion *r, struct err *err)
 {
     struct expiry *x = r->expiry;
     int rc = repository_await_lock(&x->job->repository, forget_due, r, err), listed;
@@ -206,7 +206,7 @@ static int remove_due(struct removal *r, struct err *err)
     return rc < 0 ? rc : free_space(x, x->history, n_removed, err);
 }
 
-static int choose(struct removal *r, struct err *err)
+static int choose(struct deletion *r, struct err *err)
 {
     free(r->is_due);
     r->is_due = calloc(r->before.n + 1, sizeof(bool));
@@ -215,7 +215,7 @@ static int choose(struct removal *r, struct err *err)
 
 int expiry_run(struct expiry *x, struct err *err)
 {
-    struct removal r = {.expiry = x, .before = *x->history};
+    struct deletion r = {.expiry = x, .before = *x->history};
     size_t n_seen = r.before.n;
     int rc = choose(&r, err);
 

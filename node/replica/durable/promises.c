@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "common/base/hash.h"
+#include "common/proto/key_class.h"
 #include "common/base/minmax.h"
 
 #define N_SLOTS (64u << 10)
@@ -92,8 +93,20 @@ void promises_close(struct promises *p)
     free(p);
 }
 
+static unsigned slot_of_home(uint64_t group)
+{
+    return (unsigned)(hash_fmix64(group) % N_SLOTS);
+}
+
 unsigned promises_slot(struct span key)
 {
+    struct trash_place place;
+
+    /* An entry is stored with the write of its key. That may be a home, whose key is not at hand. */
+    if (key_trash_place(key, &place))
+        return place.group == 0 ? promises_slot(place.name) : slot_of_home(place.group);
+    if (key_class_of(key) == KEY_HOME)
+        return slot_of_home(key_number(key));
     return (unsigned)(hash_fmix64(hash_fnv1a(key)) % N_SLOTS);
 }
 

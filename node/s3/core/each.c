@@ -58,8 +58,6 @@ static void on_deleted(void *arg, struct write_result *res)
     int err = res->err == -EALREADY ? 0 : res->err;
 
     dir_stamps_note_write(e->rq->service->dir_stamps, buf_span(&e->calls[slot->index].key), res);
-    activity_note_deletion(&e->rq->service->activity, &e->rq->actor,
-                           buf_span(&e->calls[slot->index].key), res);
     if (e->ops->on_deleted != NULL)
         err = e->ops->on_deleted(e->rq, e->calls[slot->index].item, err);
     end_call(slot, err, &res->why);

@@ -123,7 +123,7 @@ const struct s3_operation op_get_bucket_location = {
 
 /* --- DeleteBucket ----------------------------------------------------------------------------- */
 
-struct removal {
+struct deletion {
     struct s3_request *rq;
     struct loop_job job;
     struct timespec forgotten; /* when no process remembers the bucket any more */
@@ -137,7 +137,7 @@ static enum s3_code check_removal(struct s3_request *rq, struct err *why)
 
 static void reply_when_forgotten(struct loop_job *job)
 {
-    struct removal *r = container_of(job, struct removal, job);
+    struct deletion *r = container_of(job, struct deletion, job);
 
     while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &r->forgotten, NULL) == EINTR)
         ;
@@ -146,7 +146,7 @@ static void reply_when_forgotten(struct loop_job *job)
 
 static void outlast_caches(struct s3_request *rq)
 {
-    struct removal *r = rq->state;
+    struct deletion *r = rq->state;
 
     r->rq = rq;
     r->job.fn = reply_when_forgotten;
@@ -170,7 +170,7 @@ static void delete_marker(struct s3_request *rq)
 static struct op *abort_uploads(struct client *c, void *ctx, op_done_fn *done, void *arg)
 {
     struct s3_request *rq = ctx;
-    struct removal *r = rq->state;
+    struct deletion *r = rq->state;
 
     r->uploads = (struct upload_sweep){rq->name.dir, UPLOADS_ABORT, .id_max = 0};
     return client_sweep_uploads(c, &r->uploads, done, arg);
@@ -197,7 +197,7 @@ const struct s3_operation op_delete_bucket = {
     .target = TARGET_BUCKET,
     .role = ROLE_READ_WRITE,
     .needs = NEEDS_BUCKET,
-    .state_size = sizeof(struct removal),
+    .state_size = sizeof(struct deletion),
     .check = check_removal,
     .run = find_first_key,
 };

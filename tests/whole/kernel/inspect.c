@@ -110,6 +110,12 @@ bool inspect_command(pid_t thread, char out[INSPECT_COMMAND_SIZE])
     return false;
 }
 
+int inspect_open_command(pid_t thread)
+{
+    (void)thread;
+    return -1;
+}
+
 bool inspect_is_program(pid_t thread, const char *name)
 {
     (void)thread, (void)name;
