@@ -17,6 +17,7 @@ struct trash_scan *trash_scan_new(const struct trash_query *q)
     if (s == NULL)
         return NULL;
     s->query = *q;
+    s->reach.room = UINT64_MAX;
     buf_add_span(&s->prefix, q->prefix);
     s->query.prefix = s->query.start_at = (struct span){0};
     if (q->extent == TRASH_OF_NAME)

@@ -82,6 +82,7 @@ struct trash_event {
 struct trash_reach {
     /* The nodes keep nothing older for this token, and may lack what came before. */
     uint64_t begins_us;
+    uint64_t room;      /* each would keep the contents of a further removal up to this size */
     struct buf absent; /* the nodes that have failed to send a page, each by buf_u32() */
     uint64_t n_damaged; /* rows that could not be read */
 };

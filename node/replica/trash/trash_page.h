@@ -22,6 +22,7 @@ struct trash_page {
     uint32_t n_rows;
     struct buf next;    /* the position up to which it is complete; empty: the end */
     uint64_t begins_us; /* of what this token may see here; 0: the cluster has no trash yet */
+    uint64_t room;      /* the largest contents that this node would keep now */
 };
 
 /* Walks some thousand keys at most. Blocks on the disk. 0 or -errno. */
