@@ -8,6 +8,7 @@
  *   watch/      follows the change feed, and confirms each change with a quorum
  *   backup/     keeps a window of calls under way, and moves values by download and upload
  *   snapshot/   edits the catalog; a restore compares a cut with a snapshot, and rolls keys back
+ *   undo/       selects a run of removals, and brings its keys back from the trash
  *   usage/      du and quotas
  *   ring/       turns operands into a change, shows its plan, proposes it, follows the transition
  *   security/   the CA, certificates and tokens

@@ -18,8 +18,8 @@ LAYERS = {
              "replica/trash", "replica", "activity", "salvage", "repair", "upkeep", "status", "http", "page", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
-    "ctl": ["archive", "base", "status", "watch", "write", "backup", "usage", "activity", "snapshot", "tree", "ring",
-            "wait", "security", "deploy", "failover", "offsite", "offsite/job", "offsite/restore", ""],
+    "ctl": ["archive", "base", "status", "watch", "write", "backup", "usage", "activity", "snapshot", "tree", "undo",
+            "ring", "wait", "security", "deploy", "failover", "offsite", "offsite/job", "offsite/restore", ""],
     "csi": ["base", "grpc", "host", "kube", "plugin", "provisioner", "volumes"],
 }
 

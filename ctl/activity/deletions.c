@@ -4,11 +4,11 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "common/activity/undo_command.h"
 #include "common/base/minmax.h"
 #include "common/base/quantity.h"
 #include "common/cluster/cluster_trash.h"
 #include "common/proto/attrs/marker.h"
+#include "ctl/activity/advice.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/operand.h"
 #include "ctl/base/output.h"
@@ -83,9 +83,9 @@ static const struct run_part *part_of(const struct line *l)
 
 static int keep_for_list(struct inquiry *q, const struct trash_event *e)
 {
-    struct listed l = {{e->fate, .removal = e->removal, .time_us = e->time_us,
-                        .is_doubtful = e->is_doubtful},
-                       q->texts.len};
+    struct listed l = {
+        {e->fate, .removal = e->removal, .time_us = e->time_us, .is_doubtful = e->is_doubtful},
+        q->texts.len};
 
     buf_bytes16(&q->texts, e->name);
     buf_bytes16(&q->texts, e->entry != NULL ? e->entry->to : (struct span){0});
@@ -181,31 +181,15 @@ static int sort(struct inquiry *q)
             if (r->parts[kind].n_keys > 0)
                 buf_add(&q->lines, &(struct line){r, kind}, sizeof(struct line));
     if (q->lines.len > 0)
-        qsort(q->lines.data, q->lines.len / sizeof(struct line), sizeof(struct line), by_first_time);
+        qsort(q->lines.data, q->lines.len / sizeof(struct line), sizeof(struct line),
+              by_first_time);
     if (q->listed.len > 0)
-        qsort(q->listed.data, q->listed.len / sizeof(struct listed), sizeof(struct listed), by_time);
+        qsort(q->listed.data, q->listed.len / sizeof(struct listed), sizeof(struct listed),
+              by_time);
     return q->lines.err;
 }
 
 /* --- the command that undoes a run ------------------------------------------------------------ */
-
-/* Replaces *out by the command and a NUL. False: nothing of that line can be brought back. */
-static bool make_undo(const struct inquiry *q, const struct line *l, struct buf *out)
-{
-    buf_set(out, span_str("kvctl"));
-    if (q->ctl->is_config_given) {
-        buf_add_str(out, " --config");
-        shell_add_word(out, span_str(q->ctl->config_path));
-    }
-    if (q->ctl->token_file != NULL) {
-        buf_add_str(out, " --token-file");
-        shell_add_word(out, span_str(q->ctl->token_file));
-    }
-    if (!undo_command_add(out, l->run, l->kind))
-        return false;
-    buf_u8(out, 0);
-    return out->err == 0;
-}
 
 static void print_undo(const struct inquiry *q)
 {
@@ -221,11 +205,12 @@ static void print_undo(const struct inquiry *q)
     }
     if (largest == NULL)
         return;
-    if (make_undo(q, largest, &command)) {
+    if (advice_make_undo(q->ctl, largest->run, largest->kind, &command)) {
         if (n > 1)
-            output_line("The largest run is that of %s at %s. Narrow --path or --since for another.",
-                        actor_name(&largest->run->author->actor).text,
-                        time_text(part_of(largest)->first_us).text);
+            output_line(
+                "The largest run is that of %s at %s. Narrow --path or --since for another.",
+                actor_name(&largest->run->author->actor).text,
+                time_text(part_of(largest)->first_us).text);
         output_line("To bring back only its keys:");
         printf("  %s\n", (const char *)command.data); /* it is ASCII, and may be long */
     } else {
@@ -256,7 +241,9 @@ static void end_row(struct inquiry *q, struct table *t, const struct run_author 
     buf_addf(&what, "%s ", removal_verb(kind));
     if (part->n_keys > 1)
         buf_addf(&what, "%s keys%s", quantity_grouped((int64_t)part->n_keys).text,
-                 name.len == 0 ? "" : key_is_marker(name) ? " in " : " named ");
+                 name.len == 0         ? ""
+                 : key_is_marker(name) ? " in "
+                                       : " named ");
     buf_add_span(&what, name);
     buf_add_str(&what, to.len > 0 ? " to " : "");
     buf_add_span(&what, to);
@@ -329,7 +316,9 @@ static int print_json(const struct inquiry *q)
     reach_json(&j, &q->reach);
     field_begin(&j, "runs", '[');
     for (const struct line *l = next_line(q, NULL); l != NULL; l = next_line(q, l))
-        run_json(&j, l->run, l->kind, make_undo(q, l, &command) ? (const char *)command.data : NULL);
+        run_json(&j, l->run, l->kind,
+                 advice_make_undo(q->ctl, l->run, l->kind, &command) ? (const char *)command.data
+                                                                     : NULL);
     json_end(&j, ']');
     if (q->lists) {
         field_begin(&j, "events", '[');
@@ -353,7 +342,8 @@ static void warn_of_gaps(const struct inquiry *q, const char *since)
         output_warn("warning: what %s has seen is missing: it does not respond",
                     l->nodes[cursor_u32(&c)].id);
     if (q->reach.n_damaged > 0)
-        output_warn("warning: entries that are damaged on every node: %" PRIu64, q->reach.n_damaged);
+        output_warn("warning: entries that are damaged on every node: %" PRIu64,
+                    q->reach.n_damaged);
     if (since != NULL && q->reach.begins_us > q->since_us)
         output_warn("warning: --since %s reaches beyond the trash, which begins at %s", since,
                     time_text(q->reach.begins_us).text);

@@ -10,6 +10,7 @@
 #include "common/proto/key_class.h"
 #include "common/proto/keypath.h"
 #include "ctl/archive/member.h"
+#include "ctl/write/key_writes.h"
 #include "ctl/write/markers.h"
 #include "ctl/base/output.h"
 
@@ -151,7 +152,7 @@ static int same_bytes(struct cluster *cluster, const struct name_pair *p, bool *
     int rc = 0;
 
     for (unsigned i = 0; rc == 0 && i < 2; i++) {
-        struct read_args args = cut_read_args(rows[i], INLINE_VALUE_MAX);
+        struct read_args args = saved_read_args(rows[i], INLINE_VALUE_MAX);
 
         rc = cluster_read(cluster, &args, NULL, &res[i]);
         if (rc < 0 && i == 1)
@@ -162,6 +163,17 @@ static int same_bytes(struct cluster *cluster, const struct name_pair *p, bool *
     read_result_fini(&res[0]);
     read_result_fini(&res[1]);
     return output_blame_key(err, rc, p->name);
+}
+
+int differences_same_value(struct cluster *cluster, const struct name_pair *p, bool *out,
+                           struct err *err)
+{
+    const struct record *live = &p->live->rec.rec, *saved = &p->saved->rec.rec;
+
+    if (live->size <= INLINE_VALUE_MAX)
+        return same_bytes(cluster, p, out, err);
+    *out = record_is_tree(live) && block_ref_eq(live->root, saved->root);
+    return 0;
 }
 
 /* The times of access and of change do not count. */
@@ -209,12 +221,8 @@ static int compare(struct comparison *c, struct name_pair *p, struct err *err)
     int rc = 0;
 
     p->same_file = record_renumbered(live, c->number) == saved->rdev;
-    if (same && live->size > 0 && !(c->number != 0 && copy_is_of(saved, live))) {
-        if (live->size <= INLINE_VALUE_MAX)
-            rc = same_bytes(c->cluster, p, &same, err);
-        else
-            same = record_is_tree(live) && block_ref_eq(live->root, saved->root);
-    }
+    if (same && live->size > 0 && !(c->number != 0 && copy_is_of(saved, live)))
+        rc = differences_same_value(c->cluster, p, &same, err);
     if (rc == 0 && same)
         rc = match(c, p, &same);
     p->difference = same ? DIFF_NONE : DIFF_CHANGED;

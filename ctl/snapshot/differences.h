@@ -47,6 +47,9 @@ int differences_find_above(struct comparison *c, struct err *err);
 /* Sets *out to whether the saved files include a directory with the name of this saved file. */
 int differences_is_shadowed(const struct comparison *c, const struct cut_row *saved, bool *out,
                             struct err *err);
+/* Sets *out to whether a pair's rows, which have one size and are not empty, have equal values. */
+int differences_same_value(struct cluster *cluster, const struct name_pair *p, bool *out,
+                           struct err *err);
 /* Returns when the live key of this record is to expire. A copy does not, as with cp. */
 static inline int64_t differences_expiry(const struct comparison *c, const struct record *saved)
 {

@@ -5,10 +5,9 @@
 #ifndef KVFS_CTL_SNAPSHOT_ROLLBACK_H
 #define KVFS_CTL_SNAPSHOT_ROLLBACK_H
 
-#include "common/base/id_map.h"
 #include "ctl/base/progress.h"
 #include "ctl/snapshot/differences.h"
-#include "ctl/write/tree_writer.h"
+#include "ctl/write/restorer.h"
 
 /* It must stay in place until tree_writer_finish(). */
 struct rollback {
@@ -18,8 +17,7 @@ struct rollback {
     struct comparison *compare;
     struct tree_writer *writer;
     struct progress *progress;
-    uint64_t seed;
-    struct id_map overtaken; /* the groups whose anchor somebody else has created */
+    struct restorer restorer;
 };
 
 /* Borrows its arguments. It adds the bytes that it stores to *progress. */

@@ -4,6 +4,13 @@
 #include "ctl/backup/placement.h"
 #include "ctl/write/markers.h"
 
+void vacancy_init_at(struct vacancy *v, struct cluster *cluster, struct span target, bool is_path,
+                     struct err *err)
+{
+    *v = (struct vacancy){
+        NULL, {cluster, target, .err = err}, {.target = target, .is_path = is_path}};
+}
+
 void vacancy_init(struct vacancy *v, const struct comparison *compare, struct err *err)
 {
     struct span target = buf_span(&compare->target);
@@ -11,8 +18,8 @@ void vacancy_init(struct vacancy *v, const struct comparison *compare, struct er
     bool is_path = compare->selection.is_path &&
                    target.len == compare->into.len + compare->selection.prefix.len;
 
-    *v = (struct vacancy){
-        compare, {compare->cluster, target, .err = err}, {.target = target, .is_path = is_path}};
+    vacancy_init_at(v, compare->cluster, target, is_path, err);
+    v->compare = compare;
 }
 
 static int find_place(struct vacancy *v, struct name_pair *p, struct tar_member *m,
@@ -20,7 +27,7 @@ static int find_place(struct vacancy *v, struct name_pair *p, struct tar_member 
 {
     int rc = placement_find(&v->keys, &v->load, m, out);
 
-    if (rc < 0 || out->verdict == PLACE_FREE || key_is_marker(m->key) ||
+    if (rc < 0 || out->verdict == PLACE_FREE || key_is_marker(m->key) || v->compare == NULL ||
         v->compare->saved_cut == NULL)
         return rc;
     rc = differences_is_shadowed(v->compare, p->saved, &p->is_shadowed, v->keys.err);
@@ -40,9 +47,25 @@ static int note_staying(struct vacancy *v, const struct name_pair *p, struct tar
         rc = known_keys_note_saved(&v->keys, m->key, &m->rec);
     if (p->difference == DIFF_KEPT)
         rc = mixtures_note_changed(&v->load.mixtures, &v->keys, m->key);
-    /* This matters only if a saved directory of that name follows, and then it is true. */
-    m->is_shadowed = !key_is_marker(m->key);
+    /* This matters only if a saved directory of that name follows. A snapshot then has both. */
+    m->is_shadowed = !key_is_marker(m->key) && (v->compare != NULL || p->difference == DIFF_NONE);
     return rc < 0 ? rc : placement_note(&v->keys, m);
+}
+
+static int check_replacement(struct vacancy *v, struct name_pair *p)
+{
+    struct span database = database_of_log(p->name);
+    const char *log = NULL;
+    bool is_other = false;
+    int rc = database_find_log(&v->keys, p->name, &log);
+
+    if (rc == 0 && database.len > 0 && !(v->load.is_path && span_eq(p->name, v->load.target)))
+        rc = database_is_other(&v->keys, database, &is_other);
+    if (log != NULL || is_other)
+        p->difference = DIFF_OLD_LOG;
+    return rc < 0 || p->difference == DIFF_OLD_LOG
+               ? rc
+               : known_keys_change(&v->keys, p->name, 0, KNOWN_RESTORED);
 }
 
 int vacancy_check(struct vacancy *v, struct name_pair *p)
@@ -53,6 +76,8 @@ int vacancy_check(struct vacancy *v, struct name_pair *p)
 
     if (p->saved == NULL || p->difference == DIFF_BLOCKED || p->difference == DIFF_OLD_LOG)
         return 0;
+    if (p->difference == DIFF_CHANGED)
+        return check_replacement(v, p);
     m.rec = p->saved->rec.rec;
     if (p->difference != DIFF_MISSING)
         return note_staying(v, p, &m);

@@ -17,10 +17,14 @@ struct vacancy {
 };
 
 void vacancy_init(struct vacancy *v, const struct comparison *compare, struct err *err);
+/* The same for names that come from no comparison. is_path: the user has named `target`. */
+void vacancy_init_at(struct vacancy *v, struct cluster *cluster, struct span target, bool is_path,
+                     struct err *err);
 /*
  * Takes each pair that is to be restored or stays, in order. Turns DIFF_MISSING into DIFF_BLOCKED
- * or DIFF_OLD_LOG, or into DIFF_KEPT if the name has been created since the cut. Sets is_shadowed
- * where that matters, while the cut is open. Blocks. 0, or -errno with a text in err.
+ * or DIFF_OLD_LOG, or into DIFF_KEPT if the name has been created since the cut. DIFF_CHANGED may
+ * become DIFF_OLD_LOG. Sets is_shadowed where that matters, while the cut is open. Blocks. 0, or
+ * -errno with a text in err.
  */
 int vacancy_check(struct vacancy *v, struct name_pair *p);
 /* For a rollback instead, which keeps only the log of a file that --path names. */

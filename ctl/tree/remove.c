@@ -3,9 +3,13 @@
  * the count which the user has confirmed.
  */
 #include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
 
 #include "common/base/private_errors.h"
+#include "common/cluster/cluster_trash.h"
 #include "common/cluster/cluster_uploads.h"
+#include "ctl/activity/advice.h"
 #include "ctl/backup/source.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
@@ -18,6 +22,7 @@
 #include "ctl/write/tree_writer.h"
 
 #define N_NAMED_MAX 20U
+#define PROGRAM "kvctl"
 
 struct deletion {
     struct cluster *cluster;
@@ -136,12 +141,43 @@ static int check_gone(const struct deletion *r)
     return rc;
 }
 
+/* What the trash has kept depends on its settings and its room, so this looks. */
+static void print_undo(const struct ctl *ctl, const struct deletion *r, uint64_t since_us)
+{
+    struct trash_scan *s = trash_scan_new(&(struct trash_query){r->dir, .since_us = since_us});
+    struct buf command = {0};
+    struct runs runs = {0};
+    struct trash_event e;
+    struct err ignored;
+    int rc = s != NULL ? 0 : -ENOMEM;
+
+    while (rc == 0 && (rc = cluster_next_removal(r->cluster, s, NULL, &e, &ignored)) == 1) {
+        bool is_own = e.removal.kind == REMOVAL_DELETED &&
+                      e.removal.who.pid == (uint32_t)getpid() &&
+                      strcmp(e.removal.who.program, PROGRAM) == 0;
+
+        rc = is_own && removal_is_shown(&e, trash_scan_reach(s)) ? runs_add(&runs, &e) : 0;
+    }
+    if (rc == 0 && runs_finish(&runs) == 0 && runs.n == 1 &&
+        advice_make_undo(ctl, runs.all, REMOVAL_DELETED, &command)) {
+        output_line("To bring %s back from the trash:",
+                    runs.all->parts[REMOVAL_DELETED].n_kept < r->progress.n_keys ? "some" : "them");
+        printf("  %s\n", (const char *)command.data); /* it is ASCII, and may be long */
+    }
+    buf_fini(&command);
+    runs_fini(&runs);
+    trash_scan_free(s);
+}
+
 static int carry_out(const struct ctl *ctl, struct deletion *r)
 {
     struct upload_sweep aborted = {r->dir, UPLOADS_ABORT, .id_max = r->uploads.last_id};
     struct outcome done = {"Removed", .dir = r->dir, .applied = true};
+    bool keeps_nothing = ctl_option(ctl, "no-trash") != NULL;
+    uint64_t began_us = cluster_now(r->cluster).now_us;
     int rc = holders_check(r->cluster, r->dir, r->err); /* the answer may have taken long */
 
+    tree_writer_sign(r->writer, PROGRAM, keeps_nothing);
     stop_on_signals();
     progress_start(&r->progress);
     r->progress.total = r->n_rows;
@@ -158,6 +194,8 @@ static int carry_out(const struct ctl *ctl, struct deletion *r)
     done.n_linked_bytes = n_linked_bytes(r);
     done.n_left = r->n_left;
     rc = outcome_print(ctl, &done, &r->progress);
+    if (rc == 0 && !ctl->json && !keeps_nothing)
+        print_undo(ctl, r, began_us);
     return rc < 0 ? rc : check_gone(r);
 }
 
@@ -168,7 +206,9 @@ static int remove_tree(const struct ctl *ctl, struct deletion *r)
     if (rc == 0 && ctl_option(ctl, "dry-run") != NULL)
         return print_plan(ctl, r, "Would remove");
     if (rc == 0 && !ctl->json)
-        rc = print_plan(ctl, r, "This will remove");
+        rc = print_plan(ctl, r,
+                        ctl_option(ctl, "no-trash") != NULL ? "This will remove for good"
+                                                            : "This will remove");
     if (rc == 0)
         rc = outcome_confirm(ctl, r->err);
     return rc == 0 ? carry_out(ctl, r) : rc;
@@ -195,12 +235,16 @@ const struct command remove_command = {
     .operands = "DIR",
     .summary = "Delete a directory with all that is in it.",
     .details = "It shows the number of keys, and asks for confirmation. Files that are written "
-               "after the count stay. An interrupted removal can be repeated.",
+               "after the count stay. An interrupted removal can be repeated. The keys go to the "
+               "trash, and it prints the command that brings them back.",
     .example = "scratch/run-17",
     .manual = "#copy-and-remove",
     .n_operands_min = 1,
     .n_operands_max = 1,
     .options = {{.name = "dry-run", .help = "Check and count, and change nothing."},
+                {.name = "no-trash",
+                 .help = "Keep no contents in the trash, so that `undo` cannot bring them back.",
+                 .details = "Earlier versions stay there until `kvctl trash empty`."},
                 {.name = "yes",
                  .help = "Do not ask for confirmation. Required without a terminal."}},
     .run = run,

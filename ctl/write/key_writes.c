@@ -1,6 +1,6 @@
 /*
  * key_writes.c - each change runs on the I/O threads to its end: it reads a saved value, writes the
- * key, and first deletes it if it must.
+ * key, and first deletes or renames it if it must.
  */
 #include "ctl/write/key_writes.h"
 
@@ -8,6 +8,7 @@
 
 #include "common/base/private_errors.h"
 #include "common/base/window.h"
+#include "common/client/trash/scan.h"
 #include "common/proto/attrs/acl.h"
 #include "common/proto/attrs/ctime.h"
 #include "common/proto/attrs/overwrite.h"
@@ -19,12 +20,12 @@
 #define N_WRITES 64U
 #define WRITE_BYTES_MAX (16U << 20)
 
-enum step { STEP_STORE, STEP_MAKE_ROOM, STEP_STORE_AGAIN };
+enum step { STEP_STORE, STEP_MAKE_ROOM, STEP_MOVE_AWAY, STEP_STORE_AGAIN };
 
 struct key_write {
     const struct key_writes_opts *opts;
-    struct key_change change; /* all {0} in a free slot; borrows from the next three */
-    struct buf key, source;
+    struct key_change change; /* all {0} in a free slot; borrows from the next two lines */
+    struct buf key, source, home, former_name;
     struct record_copy rec;
     struct buf digests, extents;
     enum step step;
@@ -32,6 +33,10 @@ struct key_write {
     struct patch patch;
     struct read_args read;
     struct write_args write;
+    struct rename_args rename;
+    struct run_args run; /* of that */
+    op_done_fn *run_done;
+    void *run_arg;
     int rc;
     struct err why;
     struct window_slot *slot;
@@ -119,8 +124,7 @@ static int draft_tombstone(const struct key_write *w, const struct record *cur, 
 
     if (!record_is_live(cur))
         return w->step == STEP_MAKE_ROOM ? -EALREADY : -ENOENT;
-    if (marker_is_moving(c->key, cur) ||
-        (deletes(c) && !listed_state_holds(c->listed, c->key, cur)))
+    if (marker_is_moving(c->key, cur))
         return DELETION_OVERTAKEN;
     next->rec.flags = RECORD_TOMBSTONE;
     next->rec.mtime_ns = (int64_t)cluster_now(w->opts->cluster).now_us * 1000;
@@ -141,6 +145,10 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     (void)cur_value;
     if (w->change.required_rdev != 0 && cur->rdev != w->change.required_rdev)
         return KEY_CHANGED;
+    if (record_is_live(cur) ? !listed_state_holds(w->change.listed, w->change.key, cur)
+                            : w->change.kind == CHANGE_OVERWRITE)
+        return DELETION_OVERTAKEN;
+    next->by = *w->opts->by;
     if (deletes(&w->change) || w->step == STEP_MAKE_ROOM)
         return draft_tombstone(w, cur, next);
     if (w->change.kind == CHANGE_CREATE && record_is_live(cur) &&
@@ -148,7 +156,9 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
         return -EEXIST;
     if (marker_is_moving(w->change.key, cur))
         return DIRECTORY_MOVING;
-    return record_is_home(cur) ? NAME_IS_LINKED : draft_key(w, cur, next);
+    if (record_is_home(cur) && w->change.kind != CHANGE_OVERWRITE)
+        return NAME_IS_LINKED;
+    return draft_key(w, cur, next);
 }
 
 static void end_write(struct key_write *w, int rc, const struct err *why)
@@ -189,16 +199,89 @@ static void on_written(void *arg, struct write_result *res)
     }
 }
 
+static int check_moved(void *ctx, const struct record *source)
+{
+    const struct key_change *c = &((const struct key_write *)ctx)->change;
+
+    return listed_state_holds(c->listed, c->key, source) ? 0 : DELETION_OVERTAKEN;
+}
+
+static int check_former_name(void *ctx, const struct record *source, const struct record *target,
+                             struct record *next)
+{
+    (void)ctx, (void)source, (void)next;
+    return record_is_live(target) ? DELETION_OVERTAKEN : 0;
+}
+
+static void on_renamed(void *arg, struct write_result *res)
+{
+    const struct key_write *w = arg;
+
+    w->run_done(w->run_arg, res->err, &res->why);
+}
+
+static struct op *start_rename(struct client *c, void *ctx, op_done_fn *done, void *arg)
+{
+    struct key_write *w = ctx;
+
+    w->run_done = done;
+    w->run_arg = arg;
+    return client_rename(c, &w->rename, on_renamed, w);
+}
+
+static void on_moved_away(void *arg, int rc, const struct err *why)
+{
+    struct key_write *w = arg;
+
+    w->step = STEP_STORE_AGAIN;
+    if (rc == 0 || rc == -ENOENT)
+        send_write(w);
+    else
+        end_write(w, rc, why != NULL ? why : &(struct err){0});
+}
+
+static void move_away(struct key_write *w)
+{
+    int rc;
+
+    w->step = STEP_MOVE_AWAY;
+    w->rename = (struct rename_args){.from = w->change.key,
+                                     .to = w->change.former_name,
+                                     .check = check_moved,
+                                     .edit = check_former_name,
+                                     .ctx = w,
+                                     .exempt = w->change.is_exempt,
+                                     .by = *w->opts->by};
+    w->run = (struct run_args){start_rename, w};
+    rc = cluster_run_async(w->opts->cluster, &w->run, on_moved_away, w);
+    if (rc < 0)
+        end_write(w, rc, &(struct err){0});
+}
+
 static void begin_write(struct key_write *w)
 {
+    bool overwrites = w->change.kind == CHANGE_OVERWRITE;
+
     w->patch = extents_patch(&w->extents, w->change.rec.size);
-    w->write = (struct write_args){.key = w->change.key,
+    w->write = (struct write_args){.key = overwrites ? w->change.home : w->change.key,
+                                   .file = overwrites ? w->change.kept_rdev : 0,
                                    .edit = edit,
                                    .ctx = w,
                                    .as_keys = w->change.kind == CHANGE_DELETE,
                                    .exempt = w->change.is_exempt,
                                    .unstamped = w->change.is_unstamped};
-    send_write(w);
+    if (w->change.former_name.len > 0)
+        move_away(w);
+    else
+        send_write(w);
+}
+
+struct read_args saved_read_args(const struct cut_row *saved, uint64_t length)
+{
+    struct span key = buf_span(&saved->key);
+
+    return key_class_of(key) == KEY_TRASH ? trash_entry_read_args(key, &saved->rec.rec, length)
+                                          : cut_read_args(saved, length);
 }
 
 static void on_read(void *arg, struct read_result *res)
@@ -223,7 +306,11 @@ static int copy_change(struct key_write *w, const struct key_change *c)
     buf_add_span(&w->key, c->key);
     buf_add_span(&w->source, c->saved != NULL ? buf_span(&c->saved->key) : c->link.from);
     buf_add_span(&w->digests, c->digests);
+    buf_add_span(&w->home, c->home);
+    buf_add_span(&w->former_name, c->former_name);
     w->change = *c;
+    w->change.home = buf_span(&w->home);
+    w->change.former_name = buf_span(&w->former_name);
     w->change.key = buf_span(&w->key);
     w->change.rec = w->rec.rec;
     w->change.digests = (struct span){0};
@@ -232,7 +319,10 @@ static int copy_change(struct key_write *w, const struct key_change *c)
     w->change.link.from = c->link.from.len > 0 ? buf_span(&w->source) : c->link.from;
     w->change.link.to = w->change.key;
     w->change.link.exempt = c->is_exempt;
-    return w->key.err < 0 || w->source.err < 0 || w->digests.err < 0 ? -ENOMEM : rc;
+    if (w->key.err < 0 || w->source.err < 0 || w->digests.err < 0 || w->home.err < 0 ||
+        w->former_name.err < 0)
+        return -ENOMEM;
+    return rc;
 }
 
 /* --- the window --- */
@@ -253,6 +343,8 @@ static int finish_oldest(struct key_writes *all, int rc)
     buf_fini(&w->digests);
     buf_fini(&w->key);
     buf_fini(&w->source);
+    buf_fini(&w->home);
+    buf_fini(&w->former_name);
     w->change = (struct key_change){0};
     return rc;
 }
@@ -294,7 +386,7 @@ int key_writes_add(struct key_writes *w, const struct key_change *c)
     *write = (struct key_write){.opts = &w->opts, .slot = slot};
     rc = copy_change(write, c);
     if (rc == 0 && reads) {
-        write->read = cut_read_args(c->saved, c->rec.size <= INLINE_VALUE_MAX ? READ_ALL : 0);
+        write->read = saved_read_args(c->saved, c->rec.size <= INLINE_VALUE_MAX ? READ_ALL : 0);
         write->read.key = buf_span(&write->source);
         rc = cluster_read_async(w->opts.cluster, &write->read, on_read, write);
     }

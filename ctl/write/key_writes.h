@@ -2,7 +2,7 @@
  * key_writes.h - the writes of tree_writer.h, many at a time. One thread; calls block, and
  * return 0 or -errno with a text in err, which may be that of an earlier change.
  *
- * As in tar, a key replaces a name and never writes through it to the file's other names. It is
+ * As in tar, a key replaces a name, and only CHANGE_OVERWRITE reaches the file's other names. It is
  * changed only after the earlier changes of the directories above it.
  */
 #ifndef KVFS_CTL_WRITE_KEY_WRITES_H
@@ -14,8 +14,10 @@
 
 enum change_kind {
     CHANGE_CREATE, /* ends with -EEXIST if the key exists */
+    /* These two end with DELETION_OVERTAKEN if the key has another file than `listed`. */
     CHANGE_REPLACE,
-    CHANGE_UPDATE, /* a directory keeps its number, and the attributes that `rec` does not set */
+    CHANGE_OVERWRITE, /* the file at `home`, which keeps its number `kept_rdev` and all its names */
+    CHANGE_UPDATE,    /* a directory keeps its number, and the attributes that `rec` does not set */
     /*
      * As over HTTP: a directory that still has entries keeps its rights, and a file its other
      * names. Ends with -ENOENT if the key is gone, or DELETION_OVERTAKEN if it is not as `listed`.
@@ -39,9 +41,11 @@ struct key_change {
     bool is_copy;           /* of another key, so it drops the attributes that identify that one */
     /* At most one of these gives the value: */
     struct buf *extents;         /* as in extents.h; it takes them */
-    const struct cut_row *saved; /* a key of a snapshot or cut */
+    const struct cut_row *saved; /* a key of a snapshot or cut, or an entry of the trash */
     struct link_args link;       /* with `from`, the key becomes a hard link; `to` is not read */
     struct listed_state listed;
+    struct span home;        /* of CHANGE_OVERWRITE */
+    struct span former_name; /* of CHANGE_REPLACE: unless empty, the listed file moves there */
     /* These are for the writer to set: */
     bool is_exempt, is_unstamped; /* as in write_args */
     bool renews_ctime;            /* instead of taking that of `rec` */
@@ -59,7 +63,11 @@ struct key_writes_opts {
     struct err *err;
     change_end_fn *on_end; /* of all changes; it calls their own */
     void *ctx;
+    const struct authorship *by;
 };
+
+/* Returns the READ of the first bytes of a saved row's value. Borrows the key. */
+struct read_args saved_read_args(const struct cut_row *saved, uint64_t length);
 
 struct key_writes;
 

@@ -46,6 +46,11 @@ struct listed_state listed_state_of_record(struct span key, const struct record 
     return (struct listed_state){digest(key, rec, is_linked), is_linked};
 }
 
+struct listed_state listed_state_of_file(struct span key, const struct record *rec)
+{
+    return (struct listed_state){digest(key, rec, true), true};
+}
+
 bool listed_state_holds(struct listed_state state, struct span key, const struct record *rec)
 {
     return state.digest == 0 || state.digest == digest(key, rec, state.is_linked);

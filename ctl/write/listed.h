@@ -12,6 +12,8 @@ struct listed_state {
 
 struct listed_state listed_state_of(const struct entry *e);
 struct listed_state listed_state_of_record(struct span key, const struct record *rec);
+/* The same for a file that may get or lose names meanwhile. */
+struct listed_state listed_state_of_file(struct span key, const struct record *rec);
 bool listed_state_holds(struct listed_state state, struct span key, const struct record *rec);
 
 #endif

@@ -53,11 +53,15 @@ static void encode(struct buf *out, const struct name_pair *p, struct usage grow
                                : SAVED_BRIEF;
 
     if (p->live != NULL)
-        listed = listed_state_of_record(p->name, live);
+        listed = p->home.len > 0 || p->former_name.len > 0 ? listed_state_of_file(p->name, live)
+                                                           : listed_state_of_record(p->name, live);
     buf_u8(out, p->difference);
     buf_bytes16(out, p->name);
     buf_u8(out, p->same_file);
     buf_u8(out, p->is_shadowed);
+    buf_bytes16(out, p->home);
+    buf_bytes16(out, p->former_name);
+    buf_u8(out, p->tag);
     buf_u32(out, live->mode);
     buf_u64(out, live->rdev);
     buf_u64(out, listed.digest);
@@ -84,6 +88,9 @@ static int decode(struct cursor *c, struct step *s, struct cut_row *saved)
     s->pair.name = cursor_bytes16(c);
     s->pair.same_file = cursor_u8(c);
     s->pair.is_shadowed = cursor_u8(c);
+    s->pair.home = cursor_bytes16(c);
+    s->pair.former_name = cursor_bytes16(c);
+    s->pair.tag = cursor_u8(c);
     s->live_mode = cursor_u32(c);
     s->live_number = cursor_u64(c);
     s->listed.digest = cursor_u64(c);
@@ -142,7 +149,7 @@ static int replay_batch(struct span batch, const struct plan_visitor *v)
     struct step s;
     int rc = 0;
 
-    for (struct cursor c = cursor_of(batch); rc == 0 && cursor_left(&c) > 0;)
+    for (struct cursor c = cursor_of(batch); rc == 0 && v->announce != NULL && cursor_left(&c) > 0;)
         if ((rc = decode(&c, &s, NULL)) == 0)
             v->announce(v->ctx, &s);
     for (struct cursor c = cursor_of(batch); rc == 0 && cursor_left(&c) > 0;)

@@ -35,6 +35,9 @@ struct name_pair {
     const struct cut_row *live, *saved; /* NULL: that side lacks the name */
     bool same_file;                     /* by its inode number, whatever has changed */
     bool is_shadowed;                   /* the saved file has a directory of its name beside it */
+    struct span home;                   /* unless empty, of the live file that is written */
+    struct span former_name;            /* as in key_change */
+    uint8_t tag;                        /* the command's own */
 };
 
 /* A pair as the plan has kept it. All is borrowed during the visit. */
@@ -59,7 +62,7 @@ int tree_plan_add(struct tree_plan *p, const struct name_pair *pair, struct usag
                   uint64_t n_freed);
 
 struct plan_visitor {
-    /* Gets the steps of a batch, before visit() gets the first of them. */
+    /* Gets the steps of a batch, before visit() gets the first of them. May be NULL. */
     void (*announce)(void *ctx, const struct step *s);
     int (*visit)(void *ctx, const struct step *s); /* an error ends the replay */
     void *ctx;

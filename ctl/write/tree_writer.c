@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "common/base/hash.h"
 #include "common/base/private_errors.h"
@@ -26,6 +27,7 @@ struct tree_writer {
     struct cluster *cluster;
     struct span prefix;
     struct err *err;
+    struct authorship by;
     struct holders holders;
     struct directories *directories;
     struct known_keys keys;
@@ -85,11 +87,28 @@ static int note_directories(struct tree_writer *w, const struct name_pair *p)
     return rc;
 }
 
+/* Checks a name, and the other keys that its change writes. */
+static int check_keys(struct tree_writer *w, struct span name, struct span home,
+                      struct span former_name)
+{
+    int rc = tree_writer_check_key(w, name);
+
+    if (rc == 0 && home.len > 0)
+        rc = tree_writer_check_key(w, key_placed_as(home));
+    return rc == 0 && former_name.len > 0 ? tree_writer_check_key(w, former_name) : rc;
+}
+
+static int check_pair(struct tree_writer *w, const struct name_pair *p)
+{
+    return difference_is_change(p->difference) ? check_keys(w, p->name, p->home, p->former_name)
+                                               : 0;
+}
+
 int tree_writer_plan(struct tree_writer *w, const struct name_pair *p)
 {
     bool is_change = difference_is_change(p->difference);
     struct share before = {0}, after = {0};
-    int rc = is_change ? tree_writer_check_key(w, p->name) : 0;
+    int rc = check_pair(w, p);
 
     if (rc < 0)
         return rc;
@@ -105,6 +124,8 @@ int tree_writer_plan(struct tree_writer *w, const struct name_pair *p)
     w->after = usage_plus(w->after, after.usage);
     w->n_freed += before.n_freed;
     forecast_add(&w->forecast, p->name, usage_minus(after.usage, before.usage));
+    if (p->former_name.len > 0)
+        forecast_add(&w->forecast, p->former_name, before.usage);
     if (rc == 0)
         rc = tree_plan_add(&w->plan, p, usage_minus(after.usage, before.usage), before.n_freed);
     if (rc < 0)
@@ -160,15 +181,9 @@ static int visit_step(void *replay, const struct step *s)
     return rc < 0 ? rc : r->visit(r->ctx, s);
 }
 
-static void announce_nothing(void *writer, const struct step *s)
-{
-    (void)writer, (void)s;
-}
-
 static int check_step(void *writer, const struct step *s)
 {
-    return difference_is_change(s->pair.difference) ? tree_writer_check_key(writer, s->pair.name)
-                                                    : 0;
+    return check_pair(writer, &s->pair);
 }
 
 /* The plan may have waited long for its confirmation. */
@@ -181,7 +196,7 @@ int tree_writer_replay(struct tree_writer *w, int (*visit)(void *ctx, const stru
     holders_forget(&w->holders);
     if (rc == -EBUSY) {
         *w->err = (struct err){0};
-        rc = tree_plan_replay(&w->plan, &(struct plan_visitor){announce_nothing, check_step, w});
+        rc = tree_plan_replay(&w->plan, &(struct plan_visitor){NULL, check_step, w});
     }
     return rc < 0
                ? rc
@@ -208,6 +223,8 @@ static int on_end(void *writer, const struct key_change *c, int rc)
     struct tree_writer *w = writer;
     int own = rc == 0 ? directories_note(w->directories, c->key, event_of(c)) : 0;
 
+    if (own == 0 && rc == 0 && c->former_name.len > 0)
+        own = directories_note(w->directories, c->former_name, NAME_CREATED);
     if (rc == DELETION_OVERTAKEN)
         tree_writer_spare(w, c->key);
     /* A soft-deleted marker would not outlast a moment without entries, so it was stored live. */
@@ -222,8 +239,10 @@ static int on_end(void *writer, const struct key_change *c, int rc)
 static int begin(struct tree_writer *w, struct key_change c)
 {
     bool stores = event_of(&c) != NAME_DELETED;
-    int rc = tree_writer_check_key(w, c.key);
+    int rc = check_keys(w, c.key, c.link.from.len > 0 ? c.link.from : c.home, c.former_name);
 
+    if (rc == 0 && c.former_name.len > 0)
+        rc = directories_enter(w->directories, c.former_name, true);
     /* A directory that is being stored is checked by that write. */
     if (rc == 0)
         rc = key_writes_await(w->writes, c.key);
@@ -334,8 +353,7 @@ int tree_writer_delete(struct tree_writer *w, const struct step *s, change_end_f
     const struct key_change c = {CHANGE_DELETE,        s->pair.name, .listed = s->listed,
                                  .on_end = on_deleted, .ctx = ctx,   .n_bytes = s->n_freed};
 
-    return add(w, &c,
-               key_is_soft_deleted(c.key, s->live_mode) ? DOOM_SOFT_DELETED : DOOM_LIVE);
+    return add(w, &c, key_is_soft_deleted(c.key, s->live_mode) ? DOOM_SOFT_DELETED : DOOM_LIVE);
 }
 
 int tree_writer_clear(struct tree_writer *w, struct span key)
@@ -391,6 +409,13 @@ int tree_writer_make_root(struct tree_writer *w, const struct record *root, stru
 
 /* --- the writer ------------------------------------------------------------------------------- */
 
+void tree_writer_sign(struct tree_writer *w, const char *command, bool keeps_nothing)
+{
+    w->by = (struct authorship){{.uid = geteuid(), .pid = (uint32_t)getpid()},
+                                .keeps_nothing = keeps_nothing};
+    (void)snprintf(w->by.who.program, sizeof(w->by.who.program), "%s", command);
+}
+
 struct known_keys *tree_writer_keys(struct tree_writer *w)
 {
     return &w->keys;
@@ -429,7 +454,8 @@ int tree_writer_new(struct cluster *cluster, struct span prefix, struct err *err
                               .heritage.keys = &w->keys};
     w->directories = directories_new(cluster, err);
     if (w->directories == NULL ||
-        key_writes_new(&(struct key_writes_opts){cluster, err, on_end, w}, &w->writes) < 0) {
+        key_writes_new(&(struct key_writes_opts){cluster, err, on_end, w, &w->by}, &w->writes) <
+            0) {
         tree_writer_free(w);
         return -ENOMEM;
     }

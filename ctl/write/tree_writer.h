@@ -1,5 +1,5 @@
 /*
- * tree_writer.h - the one way in which copy, remove and the restores change a tree
+ * tree_writer.h - the one way in which copy, remove, undo and the restores change a tree
  * (docs/internals/tree-writer.md). It keeps the rules that a node or a mount would:
  *
  *   holders.h       it changes nothing that an exclusive mount holds
@@ -31,6 +31,8 @@ int tree_writer_new(struct cluster *cluster, struct span prefix, struct err *err
                     struct tree_writer **out);
 void tree_writer_free(
     struct tree_writer *w); /* after tree_writer_finish() if anything was added; accepts NULL */
+/* Sets the program that its removals name, and whether the trash is to keep no contents. */
+void tree_writer_sign(struct tree_writer *w, const char *command, bool keeps_nothing);
 /* Returns what listings have shown of the prefix, for placement.h. Borrowed. */
 struct known_keys *tree_writer_keys(struct tree_writer *w);
 /* -EBUSY: a mount holds the key. For a command without a plan, which wants to know early. */

@@ -52,7 +52,7 @@ def refusal(cluster, *args, code=1, **how):
 
 
 @contextlib.contextmanager
-def asking(cluster, *args, answer=b"y\n"):
+def asking(cluster, *args, question=b"Proceed?", answer=b"y\n"):
     """Runs the block while kvctl waits for the answer on a terminal, and then lets it finish."""
     master, terminal = os.openpty()
     with open(master, "r+b", buffering=0) as screen, \
@@ -61,7 +61,7 @@ def asking(cluster, *args, answer=b"y\n"):
         os.close(terminal)
         try:
             shown = b""
-            while b"Proceed?" not in shown:
+            while question not in shown:
                 shown += screen.read(4096)
             yield process
             screen.write(answer)
