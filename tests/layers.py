@@ -15,11 +15,13 @@ LAYERS = {
                "proto/trash", "proto/encodings", "ring", "io", "transport",
                *CLIENT, "client", "lock", "keycache", "cluster", "activity", "status"],
     "node": ["store", "store/disk/wal", "store/disk", "store/redis", "replica/durable", "replica/tables",
-             "replica/trash", "replica", "activity", "salvage", "repair", "upkeep", "status", "http", "page", "routes",
+             "replica/trash", "replica", "replica/snapshot",
+             "activity", "salvage", "repair", "upkeep", "status", "http", "page", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
     "ctl": ["archive", "base", "status", "watch", "write", "backup", "usage", "activity", "snapshot", "tree", "undo",
-            "ring", "wait", "security", "deploy", "failover", "offsite", "offsite/job", "offsite/restore", ""],
+            "ring", "wait", "retention", "security", "deploy", "failover",
+            "offsite", "offsite/job", "offsite/restore", ""],
     "csi": ["base", "grpc", "host", "kube", "plugin", "provisioner", "volumes"],
 }
 

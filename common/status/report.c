@@ -80,6 +80,33 @@ static void read_quotas(const json_t *quotas, struct node_report *r)
     }
 }
 
+static void read_trash(const json_t *trash, struct trash_report *t)
+{
+    const json_t *excluded = json_object_get(trash, "excluded");
+
+    t->is_supported = trash != NULL;
+    for (enum trash_mode mode = TRASH_ON; mode <= TRASH_OFF; mode++)
+        if (strcmp(text(trash, "state"), trash_mode_name(mode)) == 0)
+            t->mode = mode;
+    t->serial = number(trash, "serial");
+    t->keep_s = number(trash, "keep_s");
+    t->horizon_us = number(trash, "horizon_us");
+    t->n_entries = number(trash, "entries");
+    t->held_bytes = number(trash, "held_bytes");
+    t->omits_contents = flag(trash, "omits_contents");
+    (void)snprintf(t->shortage, sizeof(t->shortage), "%s", text(trash, "shortage"));
+    t->shortened_us = number(trash, "shortened_us");
+    for (size_t i = 0; i < json_array_size(excluded); i++) {
+        const json_t *item = json_array_get(excluded, i);
+        struct buf prefix = {0};
+
+        buf_add_str(&prefix, text(item, "prefix"));
+        if (base64_decode(&prefix, span_str(text(item, "prefix_base64"))) == 0)
+            buf_bytes32(&t->excluded, buf_span(&prefix));
+        buf_fini(&prefix);
+    }
+}
+
 bool report_next_quota(struct cursor *c, struct full_quota *out)
 {
     if (cursor_left(c) == 0)
@@ -134,6 +161,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->snapshot_bytes = number(snapshots, "held_bytes");
     r->snapshot_overdue_s = number(snapshots, "overdue_s");
     r->snapshot_ahead_s = number(snapshots, "ahead_s");
+    read_trash(json_object_get(status, "trash"), &r->trash);
     read_quotas(json_object_get(status, "quotas"), r);
     r->certificate_expires = moment(status, "certificate_expires");
     snprintf(r->certificate_renewal, sizeof(r->certificate_renewal), "%s",
@@ -308,6 +336,7 @@ void report_fini(struct node_report *r)
     free(r->peer_errors);
     free(r->copies);
     free(r->downtimes);
+    buf_fini(&r->trash.excluded);
     free(r->backups);
     free(r->tasks);
     buf_fini(&r->full_quotas);

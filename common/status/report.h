@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "common/proto/message.h"
+#include "common/proto/trash/policy.h"
 #include "common/ring/layout.h"
 
 enum health_state {
@@ -56,6 +57,18 @@ struct downtime {
     uint64_t seconds;
 };
 
+/* What a node says about the trash. */
+struct trash_report {
+    bool is_supported; /* by its release; otherwise all is zero */
+    enum trash_mode mode;
+    uint64_t serial, keep_s, horizon_us;
+    uint64_t n_entries, held_bytes;
+    bool omits_contents;
+    char shortage[16];     /* why it has last shortened the trash; may be empty */
+    uint64_t shortened_us; /* and when */
+    struct buf excluded;   /* prefixes, each as by buf_bytes32() */
+};
+
 struct node_report {
     enum health_state state;
     struct err why;     /* unless it is up */
@@ -72,6 +85,7 @@ struct node_report {
     enum { SCRUB_UNKNOWN, SCRUB_FIRST, SCRUB_COMPLETED } scrub;
     uint64_t scrub_age_s; /* since its last full pass, or since the first began */
     uint64_t n_snapshots, snapshot_bytes, snapshot_overdue_s, snapshot_ahead_s;
+    struct trash_report trash;
     struct buf full_quotas;     /* for report_next_quota() */
     time_t certificate_expires; /* 0: it has none */
     double clock_skew_s;        /* ahead of the majority of the nodes */
@@ -104,6 +118,7 @@ struct survey {
     struct node_report *reports; /* by node number; removed nodes are down */
     /* The caller may lend an earlier survey. This one then gets groups, and skips down nodes. */
     const struct survey *repeats;
+    enum { SCHEDULE_UNKNOWN, SCHEDULE_NONE, SCHEDULE_SET } schedule; /* of snapshots */
 };
 
 /*

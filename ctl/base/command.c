@@ -163,6 +163,7 @@ static int find_command(const struct command_group *groups, char **words, struct
                         struct err *err)
 {
     size_t len = strlen(words[0]);
+    const struct command *bare = NULL;
     struct err subcommands = {0};
 
     err_set(err, 0, "unknown command '%s'", words[0]);
@@ -170,12 +171,13 @@ static int find_command(const struct command_group *groups, char **words, struct
         for (const struct command *const *at = groups->commands; *at != NULL; at++) {
             const char *name = (*at)->name;
             bool has_subcommand = strncmp(name, words[0], len) == 0 && name[len] == ' ';
-            const char *word = has_subcommand ? words[1] : words[0];
 
-            if (word != NULL && strcmp(has_subcommand ? name + len + 1 : name, word) == 0) {
+            if (strcmp(name, words[0]) == 0)
+                bare = *at;
+            if (has_subcommand && words[1] != NULL && strcmp(name + len + 1, words[1]) == 0) {
                 ctl->command = *at;
                 *err = (struct err){0};
-                return has_subcommand ? 2 : 1;
+                return 2;
             }
             if (has_subcommand)
                 err_set(&subcommands, 0, "%s%s%s", subcommands.msg,
@@ -183,6 +185,11 @@ static int find_command(const struct command_group *groups, char **words, struct
             else if (is_typo_of(name, words[0]))
                 err_set(err, 0, "unknown command '%s'; did you mean '%s'?", words[0], name);
         }
+    }
+    if (bare != NULL && (subcommands.msg[0] == '\0' || words[1] == NULL || words[1][0] == '-')) {
+        ctl->command = bare;
+        *err = (struct err){0};
+        return 1;
     }
     if (subcommands.msg[0] != '\0')
         err_set(err, 0, "'%s' needs a subcommand: %s", words[0], subcommands.msg);

@@ -11,6 +11,7 @@
 #include "ctl/status/backups.h"
 #include "ctl/status/capacity.h"
 #include "ctl/status/tasks.h"
+#include "ctl/status/trash_summary.h"
 #include "ctl/status/zones.h"
 
 /* --- text ------------------------------------------------------------------------------------- */
@@ -97,9 +98,11 @@ static void print_missing_renewals(const struct layout *l, const struct node_rep
     buf_fini(&ids);
 }
 
-static int print_text(const struct layout *l, const struct node_report *reports,
-                      const struct diagnosis *d, const struct backups *backups, bool all_tasks)
+static int print_text(const struct survey *s, const struct diagnosis *d,
+                      const struct backups *backups, bool all_tasks)
 {
+    const struct layout *l = s->layout;
+    const struct node_report *reports = s->reports;
     int rc = print_nodes(l, reports);
 
     putchar('\n');
@@ -107,6 +110,7 @@ static int print_text(const struct layout *l, const struct node_report *reports,
         rc = tasks_print(l, reports, all_tasks);
     print_scrub(l, reports);
     print_snapshots(l, reports);
+    trash_summary_print(s);
     backups_print(backups);
     disks_print_gain(&d->disks);
     disks_print_unusable(&d->disks);
@@ -157,9 +161,11 @@ static void put_details(struct json *j, const struct node_report *r)
     tasks_put(j, r);
 }
 
-static int print_json(const struct layout *l, const struct node_report *reports,
-                      const struct diagnosis *d, const struct backups *backups)
+static int print_json(const struct survey *s, const struct diagnosis *d,
+                      const struct backups *backups)
 {
+    const struct layout *l = s->layout;
+    const struct node_report *reports = s->reports;
     struct json j = {.out = &(struct buf){0}};
     struct downtime down;
 
@@ -185,6 +191,8 @@ static int print_json(const struct layout *l, const struct node_report *reports,
     json_end(&j, ']');
     zones_json(l, reports, &j);
     disks_json(&d->disks, NULL, &j);
+    json_key(&j, "trash");
+    trash_summary_json(s, &j);
     backups_json(backups, &j);
     diagnosis_problems_json(d, KEYS_SHOWN, &j);
     json_end(&j, '}');
@@ -204,8 +212,8 @@ static int report(const struct ctl *ctl, const struct survey *s, const struct di
     for (unsigned i = 0; !d->available && i < l->n_nodes; i++)
         if (reports[i].state == STATE_DENIED)
             return err_set(err, EXIT_DENIED, "%s: %s", l->nodes[i].id, reports[i].why.msg);
-    rc = ctl->json ? print_json(l, reports, d, backups)
-                   : print_text(l, reports, d, backups, ctl_option(ctl, "tasks") != NULL);
+    rc = ctl->json ? print_json(s, d, backups)
+                   : print_text(s, d, backups, ctl_option(ctl, "tasks") != NULL);
     if (rc < 0 || diagnosis_n_problems(d) == 0)
         return rc;
     return d->available ? EXIT_ATTENTION : EXIT_UNAVAILABLE;

@@ -244,6 +244,7 @@ static const struct goal goals[] = {
     {"repair", check_task, .needs = "all other nodes"},
     {"scrub", .check = check_task},
     {"snapshots", .check = check_task},
+    {"trash", .check = check_task},
 };
 
 const struct goal *goal_find(const char *name)

@@ -7,7 +7,7 @@
 
 #define GOAL_DEFAULT "stoppable"
 #define GOAL_NAMES                                                                                 \
-    "stoppable started repaired ring collect expire quotas reap repair scrub snapshots"
+    "stoppable started repaired ring collect expire quotas reap repair scrub snapshots trash"
 
 struct goal;
 

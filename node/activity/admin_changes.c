@@ -7,6 +7,7 @@
 #include "common/base/log.h"
 #include "common/cluster/token_table.h"
 #include "common/proto/snapshot/catalog.h"
+#include "common/proto/trash/policy.h"
 #include "common/proto/usage/usage_table.h"
 #include "common/ring/layout.h"
 
@@ -76,6 +77,20 @@ static int list_snapshots(struct value bytes, struct buf *items)
     return err;
 }
 
+static int list_trash(struct value bytes, struct buf *items)
+{
+    struct trash_policy p = {0};
+    struct trash_rule rule;
+    int err = trash_policy_decode(value_span(bytes), &p);
+    uint64_t retention[] = {p.mode, p.keep_us};
+
+    add_item(items, span_str("(retention)"), span_of(retention, sizeof(retention)));
+    for (struct cursor c = cursor_of(p.rules); trash_rule_next(&c, &rule);)
+        add_item(items, rule.path.len > 0 ? rule.path : span_str("/"),
+                 span_of(&rule.until_us, sizeof(rule.until_us)));
+    return err;
+}
+
 struct table_type {
     const char *what;
     int (*list)(struct value bytes, struct buf *items); /* NULL: it has no items */
@@ -87,6 +102,8 @@ static struct table_type type_of(struct span key)
         return (struct table_type){"token", list_tokens};
     if (span_eq(key, QUOTAS_KEY))
         return (struct table_type){"quota", list_quotas};
+    if (span_eq(key, TRASH_POLICY_KEY))
+        return (struct table_type){"trash", list_trash};
     if (span_eq(key, CATALOG_KEY))
         return (struct table_type){"snapshot", list_snapshots};
     return (struct table_type){span_eq(key, LAYOUT_KEY) ? "ring" : NULL, NULL};

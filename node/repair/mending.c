@@ -365,7 +365,7 @@ static bool job_mend(struct job *j, mend_done_fn *done)
     const struct repair_opts *opts = j->mending->part->opts;
     struct mend_args args = {
         .key = buf_span(&j->key),
-        .old_counter = repair_old_counter_of(opts),
+        .old_counter = repair_old_counter_for(opts, buf_span(&j->key)),
         .timeout_ms = repair_timeout_ms(j->size),
     };
 

@@ -200,7 +200,7 @@ static bool candidate_see(struct candidate *c)
     const struct repair_opts *opts = c->all->part->opts;
     struct mend_args args = {
         .key = key_of(c),
-        .old_counter = repair_old_counter_of(opts),
+        .old_counter = repair_old_counter_for(opts, key_of(c)),
         .timeout_ms = REPAIR_TIMEOUT_MS,
     };
 

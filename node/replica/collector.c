@@ -412,6 +412,27 @@ struct pass_request *replica_collect_request(struct replica *r)
     return &r->collector->request;
 }
 
+struct collection collector_ask(struct collector *c, enum disk_pressure pressure)
+{
+    leases_expire(c->r->leases, pressure);
+    return (struct collection){++c->request.asked, c->r->blocks.n_failed_cycles};
+}
+
+bool collector_has_served(const struct collector *c, struct collection asked)
+{
+    return c->request.served >= asked.number || c->r->blocks.n_failed_cycles > asked.n_failed;
+}
+
+bool collector_hurry(struct collector *c)
+{
+    bool has_worked;
+
+    pthread_mutex_lock(&c->lock);
+    has_worked = step_locked(c);
+    pthread_mutex_unlock(&c->lock);
+    return has_worked;
+}
+
 void collector_reclaim(struct collector *c)
 {
     uint64_t end_us = replica_now_us(c->r) + RECLAIM_MAX_US;

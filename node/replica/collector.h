@@ -6,6 +6,7 @@
 #define KVFS_NODE_REPLICA_COLLECTOR_H
 
 #include "node/replica/replica.h"
+#include "node/replica/tables/leases.h"
 #include "node/replica/tables/pass_request.h"
 
 struct collector;
@@ -23,6 +24,17 @@ bool collector_disk_is_full(const struct collector *c);
 void collector_reclaim(struct collector *c);
 /* The same for a mount that is about to refuse a write, unless plenty of room is left here. */
 void collector_reclaim_if_low(struct collector *c);
+
+/* A cycle that was asked for. */
+struct collection {
+    uint64_t number; /* not 0 */
+    uint64_t n_failed;
+};
+/* Ends the leases that so much pressure ends, and asks for a cycle. */
+struct collection collector_ask(struct collector *c, enum disk_pressure pressure);
+bool collector_has_served(const struct collector *c, struct collection asked); /* or has failed */
+/* Takes one step on the calling thread. False: it can do nothing now. Takes no key's lock. */
+bool collector_hurry(struct collector *c);
 
 struct pass_request *replica_collect_request(struct replica *r);
 

@@ -1,8 +1,8 @@
 /*
- * erase.c - erases the keys that are no longer this node's.
+ * erase.c - erases keys without tombstones: those that are no longer this node's, and dead ones.
  *
- * No request can change such a key while the layout stays installed. So a step holds install_lock
- * instead of the keys' locks, and no request waits for its sync.
+ * No request can change a key of other nodes while the layout stays installed. So such a step holds
+ * install_lock instead of the keys' locks, and no request waits for its sync.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -35,6 +35,34 @@ static uint64_t inline_len(struct span key, struct span record)
     return key.len + record.len + (is_inline ? rec.size : 0);
 }
 
+static void step_free(struct step *st)
+{
+    for (unsigned i = 0; i < st->n; i++)
+        present_fini(&st->before[i]);
+    buf_fini(&st->names);
+    buf_fini(&st->last);
+    free(st);
+}
+
+static void name_keys(struct step *st)
+{
+    struct cursor names = cursor_of(buf_span(&st->names));
+
+    for (unsigned i = 0; i < st->n; i++)
+        st->keys[i] = cursor_bytes16(&names);
+}
+
+static int load_keys(struct replica *r, struct step *st)
+{
+    int err = present_load_many(r, st->keys, st->n, st->before);
+
+    for (unsigned i = 0; i < st->n; i++)
+        st->roots[i] = st->before[i].rec.root;
+    return err;
+}
+
+/* --- the keys of other nodes ------------------------------------------------------------------ */
+
 static int find_keys(struct replica *r, struct span after, struct step *st)
 {
     struct store *s = r->opts.store;
@@ -61,19 +89,6 @@ static int find_keys(struct replica *r, struct span after, struct step *st)
     if (err == 0)
         err = s->ops->iter_err(it);
     s->ops->iter_free(it);
-    return err;
-}
-
-static int load_keys(struct replica *r, struct step *st)
-{
-    struct cursor names = cursor_of(buf_span(&st->names));
-    int err = 0;
-
-    for (unsigned i = 0; err == 0 && i < st->n; i++) {
-        st->keys[i] = cursor_bytes16(&names);
-        err = present_load(r, st->keys[i], false, &st->before[i]);
-        st->roots[i] = st->before[i].rec.root;
-    }
     return err;
 }
 
@@ -108,8 +123,10 @@ static int step_locked(struct replica *r, struct erasure *e, struct step *st)
 
     if (err == 0)
         err = find_keys(r, buf_span(&e->pos), st);
-    if (err == 0)
+    if (err == 0 && st->n > 0) {
+        name_keys(st);
         err = load_keys(r, st);
+    }
     if (err == 0 && st->n > 0)
         err = drop_keys(r, st, &e->progress);
     if (err == 0 && st->at_end)
@@ -161,10 +178,102 @@ int replica_erase(struct replica *r, struct erasure *e)
     replica_note_damage(r, err);
     if (err == 0)
         compact(r->opts.store, e, st);
-    for (unsigned i = 0; i < st->n; i++)
-        present_fini(&st->before[i]);
-    buf_fini(&st->names);
-    buf_fini(&st->last);
-    free(st);
+    step_free(st);
     return err;
+}
+
+/* --- dead keys -------------------------------------------------------------------------------- */
+
+struct trial {
+    enum key_class class;
+    erase_judge_fn *judge;
+    void *arg;
+};
+
+/* Leaves in *pos the key at which to go on, or nothing at the end. */
+static int find_dead(struct store *s, struct trial trial, struct buf *pos, struct step *st)
+{
+    struct store_iter *it;
+    int err = s->ops->iter_new(s, &it);
+
+    if (err < 0)
+        return err;
+    s->ops->iter_seek(it, pos->len > 0 ? buf_span(pos) : key_rules(trial.class)->prefix);
+    buf_clear(pos);
+    for (unsigned n = 0; pos->err == 0 && s->ops->iter_valid(it); n++) {
+        enum erase_verdict verdict;
+
+        if (buf_set(&st->last, s->ops->iter_key(it)) < 0 ||
+            key_class_of(buf_span(&st->last)) != trial.class)
+            break;
+        if (n == WALK_MAX || st->n == STORE_DROP_MAX) {
+            buf_set(pos, buf_span(&st->last));
+            break;
+        }
+        verdict = trial.judge(trial.arg, buf_span(&st->last), s->ops->iter_record(it), pos);
+        if (verdict == ERASE_NO_MORE)
+            break;
+        if (verdict == ERASE_IT) {
+            buf_bytes16(&st->names, buf_span(&st->last));
+            st->n++;
+        }
+        if (pos->len > 0)
+            s->ops->iter_seek(it, buf_span(pos));
+        else
+            s->ops->iter_next(it);
+        if (pos->err == 0)
+            buf_clear(pos);
+    }
+    err = pos->err < 0 || st->names.err < 0 || st->last.err < 0 ? -ENOMEM : s->ops->iter_err(it);
+    s->ops->iter_free(it);
+    return err;
+}
+
+static int drop_dead_locked(struct replica *r, struct step *st)
+{
+    struct pin pin;
+    int err = load_keys(r, st);
+
+    if (err < 0)
+        return err;
+    leases_pin(r->leases, &pin, span_of(st->roots, st->n * sizeof(st->roots[0])));
+    err = store_drop_many(r->opts.store, st->keys, st->n);
+    for (unsigned i = 0; i < st->n; i++) {
+        present_dropped_locked(r, st->keys[i], &st->before[i], err);
+        replica_tree_repaired(r, st->keys[i]);
+        if (st->roots[i].level > 0) /* a single block comes with the READ of its record */
+            leases_retire(r->leases, st->roots[i]);
+        else if (!block_is_hole(st->roots[i]))
+            leases_collect_later(r->leases);
+    }
+    leases_unpin(r->leases, &pin);
+    return err;
+}
+
+int replica_erase_dead(struct replica *r, enum key_class class, erase_judge_fn *judge, void *arg,
+                       struct buf *pos)
+{
+    struct step *st = calloc(1, sizeof(*st));
+    unsigned slots[STORE_DROP_MAX];
+    int ret = -ENOMEM;
+
+    if (st != NULL)
+        ret = find_dead(r->opts.store, (struct trial){class, judge, arg}, pos, st);
+    if (ret == 0 && st->n > 0) {
+        name_keys(st);
+        for (unsigned i = 0; i < st->n; i++)
+            slots[i] = promises_slot(st->keys[i]);
+        pthread_mutex_lock(&r->install_lock); /* replica_erase() takes no key's lock */
+        promises_lock_many(r->promises, slots, st->n);
+        ret = drop_dead_locked(r, st);
+        promises_unlock_many(r->promises, slots, st->n);
+        pthread_mutex_unlock(&r->install_lock);
+    }
+    if (ret < 0 || pos->len == 0)
+        buf_fini(pos);
+    if (st == NULL)
+        return ret;
+    ret = ret < 0 ? ret : (int)st->n;
+    step_free(st);
+    return ret;
 }

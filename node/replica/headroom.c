@@ -17,12 +17,14 @@
 #define STEP_LEN (256 << 10)
 #define STEP_US 100000u
 
-static bool has_room(struct store *s, uint64_t recent_len)
+static bool has_room(struct replica *r, uint64_t recent_len)
 {
     struct store_stats stats = {0};
 
-    return s->ops->stats(s, &stats) < 0 ||
-           stats.disk_room >= min_u64(stats.disk_total / KEPT_PART, KEPT_LEN_MAX) +
+    if (r->opts.store->ops->stats(r->opts.store, &stats) < 0)
+        return true;
+    replica_count_trash_as_free(r, &stats);
+    return stats.disk_room >= min_u64(stats.disk_total / KEPT_PART, KEPT_LEN_MAX) +
                                   RECENT_FACTOR * min_u64(recent_len, RECENT_LEN_MAX);
 }
 
@@ -36,7 +38,7 @@ int headroom_check(struct replica_request *rq)
     if (h->left <= 0 || rq->arrived_us >= h->asked_us + STEP_US) {
         if (rq->arrived_us >= h->asked_us + RECENT_US)
             h->recent_len = 0;
-        if (!has_room(rq->r->opts.store, h->recent_len))
+        if (!has_room(rq->r, h->recent_len))
             return request_fail(rq, -ENOSPC, "no space: the rest of the disk is kept for clients");
         h->left = STEP_LEN;
         h->asked_us = rq->arrived_us;

@@ -171,6 +171,8 @@ static void count_locked(struct replica *r, struct span key, const struct presen
     const struct record *from = &before->rec;
 
     atomic_fetch_add(&r->blocks.bytes_named, tree_len(to) - tree_len(from));
+    if (key_class_of(key) == KEY_TRASH)
+        eviction_count(r->eviction, key, from, to);
     quotas_note_change(r->quotas, replica_layout(r)->ring, key, from, to);
     if (r->fresh == NULL && !atomic_load(&r->indexed))
         return;

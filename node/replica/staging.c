@@ -213,7 +213,8 @@ static int put(const struct staging *st, const struct replica_request *rq, bool 
         lending_allows(s, &rq->m, st->n_bytes))
         err = s->ops->blocks_put_essential(s, st->blocks, st->n, sync);
     if (err == -ENOSPC) {
-        collector_reclaim(r->collector);
+        if (!eviction_relieve(r->eviction, st->n_bytes))
+            collector_reclaim(r->collector);
         err = s->ops->blocks_put(s, st->blocks, st->n, sync);
     }
     if (err < 0) {
@@ -239,6 +240,8 @@ int staging_store(struct replica_request *rq, struct block_ref root)
     err = parse(&st, rq);
     if (err == 0)
         err = guard_check_blocks(rq, st.blocks, st.n);
+    if (err == 0 && st.n > 0)
+        err = eviction_admit(rq, st.n_bytes);
     if (err < 0)
         goto out;
     leases_pin(st.r->leases, &pin, buf_span(&st.named));
@@ -253,5 +256,8 @@ out:
     buf_fini(&st.named);
     id_map_fini(&st.places);
     free(st.blocks);
-    return err < 0 ? request_fail(rq, err, "cannot store blocks: %s", strerror(-err)) : 0;
+    if (err == 0)
+        return 0;
+    (void)request_fail(rq, err, "cannot store blocks: %s", strerror(-err));
+    return eviction_excuse(rq, st.n_bytes);
 }

@@ -10,6 +10,7 @@
 #include "common/cluster/token_table.h"
 #include "common/proto/key_class.h"
 #include "common/proto/record.h"
+#include "common/proto/trash/policy.h"
 #include "common/ring/layout.h"
 
 #include "common/base/list.h"
@@ -22,7 +23,7 @@ const char *const store_fsync_names[] = {[STORE_FSYNC_ALWAYS] = "always",
 bool store_key_is_essential(struct span key)
 {
     return span_eq(key, LAYOUT_KEY) || span_eq(key, TOKEN_TABLE_KEY) ||
-           key_class_of(key) == KEY_CATALOG;
+           span_eq(key, TRASH_POLICY_KEY) || key_class_of(key) == KEY_CATALOG;
 }
 
 void store_put_many(struct store *s, struct store_put *const *puts, unsigned n)

@@ -117,6 +117,8 @@ struct store_ops {
     int (*drop_many)(struct store *s, const struct span *keys, unsigned n);
     /* Gives back the space of dropped keys in from..to, if it can. NULL: dropping does that. */
     void (*compact)(struct store *s, struct span from, struct span to);
+    /* Estimates what the records and inline values in from..to take. NULL: their length. */
+    uint64_t (*range_len)(struct store *s, struct span from, struct span to);
 
     /*
      * The index of expiries (expiry_row.h), which put() and drop() change in the same atomic step.
@@ -252,9 +254,9 @@ extern const char *const store_fsync_names[]; /* as --fsync names them; ends wit
 int store_memory_open(struct store **out);
 
 /*
- * True for the keys that only administration writes: the layout, the tokens and the catalog of
- * snapshots. They may use the space that a full store keeps for deletes, since they are needed to
- * end the shortage.
+ * True for the keys that only administration writes: the layout, the tokens, the catalog of
+ * snapshots and the trash's policy. They may use the space that a full store keeps for deletes,
+ * since they are needed to end the shortage.
  */
 bool store_key_is_essential(struct span key);
 /*

@@ -13,6 +13,7 @@
 #include "common/client/journal/journal.h"
 #include "common/proto/key_class.h"
 #include "node/replica/collector.h"
+#include "node/replica/eviction.h"
 #include "node/replica/tables/grants.h"
 #include "node/upkeep/cleanup.h"
 #include "node/upkeep/quota_sync.h"
@@ -20,6 +21,7 @@
 #include "node/upkeep/redating.h"
 #include "node/upkeep/rehoming.h"
 #include "node/upkeep/task_times.h"
+#include "node/upkeep/trash_task.h"
 #include "node/upkeep/watchlist.h"
 
 /* At most so many notes are on their way to the loop. What is dropped will be found again. */
@@ -57,6 +59,7 @@ enum {
     REPAIR,
     TASK_TIMES,
     DELEGATIONS,
+    TRASH,
     N_TASKS
 };
 
@@ -89,6 +92,7 @@ struct upkeep {
     struct quota_sync quota_sync;
     struct pass_request expire_request, quotas_request;
     struct rehoming rehoming;
+    struct trash_task trash;
     struct backup_cache *backups;
 };
 
@@ -537,6 +541,11 @@ static int follow_backups(void *arg, struct bg_step *step)
     return backup_cache_step(up->backups, up->replica, up->cluster, up->waiters[BACKUPS], step);
 }
 
+static int tend_trash(void *up, struct bg_step *step)
+{
+    return trash_task_step(&((struct upkeep *)up)->trash, step);
+}
+
 static int rehome(void *up, struct bg_step *step)
 {
     return rehoming_step(&((struct upkeep *)up)->rehoming, step);
@@ -626,6 +635,7 @@ static const struct bg_type types[N_TASKS] = {
     [REPAIR] = {"repair", "comparisons", follow_repair, .delay_us = REPAIR_LOOK_US},
     [TASK_TIMES] = {"task-times", "checks", .step = save_times},
     [DELEGATIONS] = {"delegations", "delegations", .step = expire_delegations},
+    [TRASH] = {"trash", "entries", .step = tend_trash},
 };
 
 /* A walk reads less than the scrub, so an operator who allows for a slow disk covers both. */
@@ -652,6 +662,7 @@ static struct pass_request *request_of(struct upkeep *up, unsigned task)
         [EXPIRE] = &up->expire_request,
         [COLLECT] = replica_collect_request(up->replica),
         [QUOTAS] = &up->quotas_request,
+        [TRASH] = eviction_request(replica_eviction(up->replica)),
         [REPAIR] = repair_request(up->repair),
     };
 
@@ -736,6 +747,8 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     watch_tasks(up);
     up->redating = (struct redating){up->replica, cluster, .waiter = up->waiters[REDATE]};
     up->rehoming = (struct rehoming){up->replica, cluster, .waiter = up->waiters[LINKS]};
+    up->trash = (struct trash_task){up->replica, cluster, up->waiters[TRASH],
+                                    .clock = up->opts.clock};
     up->quota_sync.opts = (struct quota_sync_opts){
         up->replica, cluster, up->waiters[QUOTAS], up->opts.clock, up->opts.self, reindex, up};
     up->snapshot_tasks = snapshot_tasks_new(&snapshot_opts);

@@ -372,16 +372,17 @@ def flip_bit(path, *offsets):
 class Cluster:
     """n nodes on base_port+1 .. base_port+n with data in a temporary folder. Nodes are numbered from 1.
 
-    Without a base_port, the cluster reserves 100 free ports; the test may use those that the nodes do not."""
+    Without a base_port, the cluster reserves 100 free ports; the test may use those that the nodes do not.
+    With trash=False it has no trash, like an upgraded one: for tests in which deleted data must go at once."""
 
     ctl_prefix = ()  # the words before kvctl in wait()
 
     def __init__(self, n=platforms.N_NODES, base_port=None, rf=3, store="rocksdb", fsync="always", config=None,
-                 args=(), start=True, hosts=None):
+                 args=(), start=True, hosts=None, trash=True):
         self.ports = None if base_port else PortBlock()
         base_port = base_port or self.ports.base
         self.n, self.base_port, self.store, self.fsync, self.args = n, base_port, store, fsync, list(args)
-        self.hosts = hosts or {}
+        self.hosts, self.trash = hosts or {}, trash
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="kvtest-"))
         self.config = {
             "nodes": [{"id": f"node-{i}", "addr": f"{self.hosts.get(i, 'localhost')}:{base_port + i}"}
@@ -466,7 +467,8 @@ class Cluster:
                 log.write(b"--- start\n")
                 log.flush()
                 self.procs[i] = subprocess.Popen(
-                    self.command(i, extra), stdout=log, stderr=log, stdin=subprocess.DEVNULL, cwd=self.dir
+                    self.command(i, extra), stdout=log, stderr=log, stdin=subprocess.DEVNULL, cwd=self.dir,
+                    env=None if self.trash else {**os.environ, "KVFS_NO_TRASH": "1"},
                 )
         if wait:
             self.wait("started")

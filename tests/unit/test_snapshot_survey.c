@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "common/proto/key_class.h"
-#include "node/replica/snapshot_keys.h"
+#include "node/replica/snapshot/snapshot_keys.h"
 #include "tests/lib/unit/replica_rig.h"
 #include "tests/lib/unit/stored_files.h"
 

@@ -440,6 +440,7 @@ static int disk_drop_many(struct store *base, const struct span *keys, unsigned 
     rocks_batch_free(batch);
     for (unsigned i = 0; err == 0 && i < n; i++) {
         compactor_note(s->compactor, ROCKS_META, keys[i], keys[i].len + old[i].record_len);
+        compactor_note(s->compactor, ROCKS_DATA, keys[i], old[i].inline_len);
         if (old[i].where.place == PLACE_FILE)
             forget_file(s, old[i].where.id);
     }
@@ -461,6 +462,15 @@ static void disk_compact(struct store *base, struct span from, struct span to)
         rocks_compact(s->rocks, ROCKS_DATA, from, to) < 0 ||
         rocks_compact(s->rocks, ROCKS_META, from, to) < 0)
         atomic_store(&s->has_waste, true);
+}
+
+/* What is not flushed yet does not count, since erasing it would leave the log as it is. */
+static uint64_t disk_range_len(struct store *base, struct span from, struct span to)
+{
+    struct rocks *rocks = disk_of(base)->rocks;
+
+    return rocks_range_size(rocks, ROCKS_DATA, from, to) +
+           rocks_range_size(rocks, ROCKS_META, from, to);
 }
 
 /* On a full disk, first waits for the room of values that were deleted a moment ago. */
@@ -860,6 +870,7 @@ const struct store_ops disk_ops = {
     .drop = disk_drop,
     .drop_many = disk_drop_many,
     .compact = disk_compact,
+    .range_len = disk_range_len,
     .expiries_list = disk_expiries_list,
     .expiries_drop = disk_expiries_drop,
     .file_begin = disk_file_begin,

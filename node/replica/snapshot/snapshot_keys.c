@@ -1,11 +1,9 @@
 /* snapshot_keys.c - erases the keys of dead snapshots, and measures what the others hold. */
-#include "node/replica/snapshot_keys.h"
+#include "node/replica/snapshot/snapshot_keys.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
-#include "node/replica/present.h"
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
 #include "node/replica/stored_tree.h"
@@ -33,99 +31,24 @@ int replica_has_snapshots(struct replica *r)
 
 /* --- erasing ---------------------------------------------------------------------------------- */
 
-struct doomed {
-    unsigned n;
-    struct buf names;
-    struct span keys[STORE_DROP_MAX]; /* in names */
-    unsigned slots[STORE_DROP_MAX];
-    struct present before[STORE_DROP_MAX];
-    struct block_ref roots[STORE_DROP_MAX];
-};
-
 /* A snapshot that lives costs one seek. */
-static int find_doomed(struct store *s, const struct catalog *c, struct buf *pos, struct doomed *d)
+static enum erase_verdict judge(void *arg, struct span key, struct span record, struct buf *skip_to)
 {
-    struct store_iter *it;
-    int err = s->ops->iter_new(s, &it);
+    const struct catalog *c = *(const struct catalog **)arg;
+    uint64_t number = key_number(key);
 
-    if (err < 0)
-        return err;
-    s->ops->iter_seek(it, pos->len > 0 ? buf_span(pos) : key_rules(KEY_SNAPSHOT)->prefix);
-    while (pos->err == 0 && d->n < STORE_DROP_MAX && is_at_snapshot(s, it)) {
-        struct span key = s->ops->iter_key(it);
-        uint64_t number = key_number(key);
-
-        buf_clear(pos);
-        if (catalog_is_dead(c, number)) {
-            buf_bytes16(&d->names, key);
-            d->n++;
-            buf_add_span(pos, key);
-            s->ops->iter_next(it);
-        } else if (number < c->last_number) {
-            key_derive(pos, KEY_SNAPSHOT, number + 1, (struct span){0});
-            s->ops->iter_seek(it, buf_span(pos));
-        } else {
-            break;
-        }
-    }
-    err = pos->err < 0 ? pos->err : d->names.err < 0 ? d->names.err : s->ops->iter_err(it);
-    s->ops->iter_free(it);
-    return err;
-}
-
-/* An erased tree gets a lease like a replaced one, for those who still read it. */
-static int drop_locked(struct replica *r, struct doomed *d)
-{
-    struct pin pin;
-    int err = 0;
-
-    for (unsigned i = 0; err == 0 && i < d->n; i++) {
-        err = present_load(r, d->keys[i], false, &d->before[i]);
-        d->roots[i] = d->before[i].rec.root;
-    }
-    if (err < 0)
-        return err;
-    leases_pin(r->leases, &pin, span_of(d->roots, d->n * sizeof(d->roots[0])));
-    err = store_drop_many(r->opts.store, d->keys, d->n);
-    for (unsigned i = 0; i < d->n; i++) {
-        present_dropped_locked(r, d->keys[i], &d->before[i], err);
-        replica_tree_repaired(r, d->keys[i]);
-        if (d->roots[i].level > 0)
-            leases_retire(r->leases, d->roots[i]);
-    }
-    leases_unpin(r->leases, &pin);
-    leases_collect_later(r->leases); /* a single block comes with the READ of its record */
-    return err;
+    (void)record;
+    if (catalog_is_dead(c, number))
+        return ERASE_IT;
+    if (number >= c->last_number)
+        return ERASE_NO_MORE;
+    key_derive(skip_to, KEY_SNAPSHOT, number + 1, (struct span){0});
+    return ERASE_NOT;
 }
 
 int replica_erase_snapshots(struct replica *r, const struct catalog *c, struct buf *pos)
 {
-    struct doomed *d = calloc(1, sizeof(*d));
-    struct cursor names;
-    int ret = d != NULL ? find_doomed(r->opts.store, c, pos, d) : -ENOMEM;
-
-    if (ret == 0 && d->n > 0) {
-        names = cursor_of(buf_span(&d->names));
-        for (unsigned i = 0; i < d->n; i++) {
-            d->keys[i] = cursor_bytes16(&names);
-            d->slots[i] = promises_slot(d->keys[i]);
-        }
-        pthread_mutex_lock(&r->install_lock); /* replica_erase() takes no key's lock */
-        promises_lock_many(r->promises, d->slots, d->n);
-        ret = drop_locked(r, d);
-        promises_unlock_many(r->promises, d->slots, d->n);
-        pthread_mutex_unlock(&r->install_lock);
-    }
-    if (ret < 0 || d->n < STORE_DROP_MAX)
-        buf_fini(pos);
-    if (d == NULL)
-        return ret;
-    for (unsigned i = 0; i < d->n; i++)
-        present_fini(&d->before[i]);
-    ret = ret < 0 ? ret : (int)d->n;
-    buf_fini(&d->names);
-    free(d);
-    return ret;
+    return replica_erase_dead(r, KEY_SNAPSHOT, judge, &c, pos);
 }
 
 /* --- measuring -------------------------------------------------------------------------------- */

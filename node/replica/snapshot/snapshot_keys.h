@@ -2,8 +2,8 @@
  * snapshot_keys.h - what a node does by itself about the snapshots' keys in its store. These calls
  * block on the disk for a short step each, on one thread.
  */
-#ifndef KVFS_NODE_REPLICA_SNAPSHOT_KEYS_H
-#define KVFS_NODE_REPLICA_SNAPSHOT_KEYS_H
+#ifndef KVFS_NODE_REPLICA_SNAPSHOT_SNAPSHOT_KEYS_H
+#define KVFS_NODE_REPLICA_SNAPSHOT_SNAPSHOT_KEYS_H
 
 #include "common/base/id_map.h"
 #include "common/proto/snapshot/catalog.h"
