@@ -51,6 +51,9 @@ struct authorship {
 
 static inline uint64_t stamp_make(uint64_t time_us, uint64_t random)
 {
+    const uint64_t latest_us = UINT64_C(15) << 49; /* in 2237; leaves room for higher stamps */
+
+    time_us = time_us < latest_us ? time_us : latest_us;
     return time_us << STAMP_RANDOM_BITS | (random % ((1U << STAMP_RANDOM_BITS) - 2)) | 1U;
 }
 
