@@ -54,7 +54,7 @@ static void check_event(const json_t *event, struct expected *all, size_t n)
         strcmp(text_of(event, "kind"), "kvctl") == 0 ||
         json_is_true(json_object_get(event, "doubtful")))
         return;
-    REQUIRE(DELETION_LOG,
+    REQUIRE(TRASH,
             strcmp(text_of(event, "address"), world.seats[seat - 1].machine->name) == 0,
             "[%d] has deleted %s on %s, but the log names %s", pid, key,
             world.seats[seat - 1].machine->name, text_of(event, "client"));
@@ -73,7 +73,7 @@ void deletions_check(void)
     int code = kvctl(&said, "--json deletions --list --since 200y");
 
     start = memmem(said.data, said.len, "{\"logs_begin\"", 13); /* warnings come before it */
-    REQUIRE(DELETION_LOG, (code == 0 || code == 5) && start != NULL, "kvctl deletions fails");
+    REQUIRE(TRASH, (code == 0 || code == 5) && start != NULL, "kvctl deletions fails");
     root = json_loadb((const char *)start, said.len - (size_t)(start - said.data), 0, NULL);
     json_array_foreach(json_object_get(root, "events"), i, event)
     {
@@ -81,6 +81,6 @@ void deletions_check(void)
     }
     json_decref(root);
     for (i = 0; i < n; i++)
-        REQUIRE(DELETION_LOG, all[i].n_seen == 1, "the deletion of %s by [%d] is logged %u times",
+        REQUIRE(TRASH, all[i].n_seen == 1, "the deletion of %s by [%d] is logged %u times",
                 all[i].key.text, all[i].pid, all[i].n_seen);
 }

@@ -73,6 +73,15 @@ static bool is_tree_intact(struct store *s, struct block_ref root)
     return true;
 }
 
+/* Replicas may see an author's address differently. */
+static bool are_one_entry(struct span key, const struct buf *a, const struct buf *b)
+{
+    struct record x, y;
+
+    return key_class_of(key) == KEY_TRASH && record_decode(buf_span(a), key, &x) == 0 &&
+           record_decode(buf_span(b), key, &y) == 0 && ballot_cmp(x.version, y.version) == 0;
+}
+
 static bool have_same(const struct node *a, const struct node *b, struct span key)
 {
     struct store_item x = STORE_ITEM_NONE, y = STORE_ITEM_NONE;
@@ -80,7 +89,8 @@ static bool have_same(const struct node *a, const struct node *b, struct span ke
 
     (void)store_of(a)->ops->get(store_of(a), key, true, &x);
     (void)store_of(b)->ops->get(store_of(b), key, true, &y);
-    is_same = span_eq(buf_span(&x.record), buf_span(&y.record)) &&
+    is_same = (span_eq(buf_span(&x.record), buf_span(&y.record)) ||
+               are_one_entry(key, &x.record, &y.record)) &&
               span_eq(value_span(x.value), value_span(y.value));
     store_item_fini(&x);
     store_item_fini(&y);
@@ -168,7 +178,9 @@ static const char *check_absent(const struct layout *l, const struct node *n, st
 {
     enum key_class class = key_class_of(key);
 
-    (void)l, (void)n, (void)rec;
+    (void)l, (void)n;
+    if (class == KEY_TRASH) /* the trash is off by now, and so keeps only authors */
+        return rec->size == 0 ? NULL : "keeps contents";
     return class == KEY_SYSTEM || class == KEY_CATALOG ? NULL : "is left over";
 }
 

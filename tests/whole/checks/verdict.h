@@ -18,7 +18,7 @@ enum guarantee {
     QUOTAS,
     EXPIRY,
     DATES,
-    DELETION_LOG,
+    TRASH,
     DOCUMENTED_ERRORS,
     PROGRESS,
     NO_LEFTOVERS,

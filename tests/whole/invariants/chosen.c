@@ -14,7 +14,7 @@ static struct catalog catalog; /* the chosen one */
 bool is_transient(const struct stored_key *k)
 {
     if (k->class != KEY_SNAPSHOT)
-        return span_eq(k->name, LAYOUT_KEY);
+        return k->class == KEY_TRASH || span_eq(k->name, LAYOUT_KEY);
     return key_number(k->name) <= catalog.last_number &&
            catalog_find_number(&catalog, key_number(k->name)) == NULL;
 }

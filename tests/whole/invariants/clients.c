@@ -184,6 +184,7 @@ static void note_proposal(const struct write_op *w)
     check_prepared(v);
     check_proposal(v);
     check_expiry(v);
+    check_statement(v);
     if (k->class == KEY_JOURNAL && is_live(v) && v->write_id != 0 && w->op.c->opts.seals == NULL)
         check_journal_owner(v);
 }

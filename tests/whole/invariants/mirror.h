@@ -13,6 +13,7 @@
  *   delegations.c what must be over before a grant or a phase, and who commits to a journal
  *   waits.c       what a node holds when kvctl has waited for its repair
  *   expiries.c    that no key expires before its time
+ *   entries.c     that each removal is stated, and what its entry of the trash holds
  *   successions.c how a key's record may follow from the one before
  *
  * The checks use the product's codecs and its hash ring, but order ballots and count quorums by
@@ -161,7 +162,7 @@ void layouts_note_stored(unsigned node, struct span encoded);
 
 /* --- chosen.c --- */
 
-/* True for a key whose chosen records may vanish: the layout, and those of deleted snapshots. */
+/* True for a key whose records may vanish: the layout, the trash, and deleted snapshots. */
 bool is_transient(const struct stored_key *k);
 /* Somebody acts on v as a chosen version. `how` says in which way, as in "a read returns". */
 void rely_on(struct version *v, const char *how);
@@ -174,6 +175,12 @@ void review_all_keys(void);
 void check_proposal(const struct version *v);
 void check_effect(const struct version *v); /* it has just become EFFECT_TAKEN */
 void check_dispensable(const struct version *tombstone);
+
+/* --- entries.c --- */
+
+void check_statement(struct version *v); /* it has just been proposed */
+/* As version_with(), for an entry that the node stores. */
+struct version *entry_with(unsigned node, struct stored_key *k, struct span encoded);
 
 /* --- phases.c and expiries.c --- */
 

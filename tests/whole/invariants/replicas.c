@@ -287,13 +287,15 @@ REPLACES(present_put_begin);
 void __wrap_present_put_begin(struct replica *r, const struct present *before,
                               struct present_put *put)
 {
-    const struct message *m = message_behind(put);
-    struct version *v = version_at(key_named(m->key), m->record.version);
-    unsigned node = node_on(vt_process()->machine);
+    if (key_class_of(put->store.key) != KEY_TRASH) { /* which may have none */
+        const struct message *m = message_behind(put);
+        struct version *v = version_at(key_named(m->key), m->record.version);
+        unsigned node = node_on(vt_process()->machine);
 
-    v->requests[node].epoch = m->epoch;
-    v->requests[node].restores = m->flags & MSG_RESTORE;
-    note_put_begun(node, m);
+        v->requests[node].epoch = m->epoch;
+        v->requests[node].restores = m->flags & MSG_RESTORE;
+        note_put_begun(node, m);
+    }
     __real_present_put_begin(r, before, put);
 }
 
@@ -301,6 +303,7 @@ REPLACES(present_put_end);
 void __wrap_present_put_end(struct replica *r, const struct present *before,
                             struct present_put *put)
 {
-    note_put_ended(node_on(vt_process()->machine), message_behind(put));
+    if (key_class_of(put->store.key) != KEY_TRASH)
+        note_put_ended(node_on(vt_process()->machine), message_behind(put));
     __real_present_put_end(r, before, put);
 }

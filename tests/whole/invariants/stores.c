@@ -73,10 +73,16 @@ void observe_put(const struct vt_machine *m, const struct store_put *put)
 {
     unsigned node = node_on(m);
     struct stored_key *k = key_named(put->key);
-    struct version *v = version_with(k, put->record), *held = k->copies[node].held;
+    struct version *held = k->copies[node].held;
+    struct version *v =
+        k->class == KEY_TRASH ? entry_with(node, k, put->record) : version_with(k, put->record);
 
     REQUIRE(DURABLE, has_right_value(put, v, held), "%s stores another value than that of %s: %s",
             m->name, show_ballot(v->ballot), show_key(k));
+    if (k->class == KEY_TRASH) { /* its version is no ballot */
+        hold(node, k, v);
+        return;
+    }
     if (k->class == KEY_CATALOG && v->acceptors == 0)
         (void)value_copy(put->keep ? value_span(held->value) : put->value, &v->value);
     if (v != held)
