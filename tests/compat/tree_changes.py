@@ -54,7 +54,9 @@ def check(release):
         archive.restore(c, release.commit, STORE)
         c.start()
         c.check_stores_kept()
-        eq(deletions(c), archive.description(release.commit, STORE)["deletions"])
+        assert b"kvctl trash keep" in kvctl(c, "deletions", code=1).stderr
+        assert b"deleted" in (c.data_dir(1) / "deletions.log").read_bytes()  # left as it was
+        kvctl(c, "trash", "keep", "1d")
         top = c.mount().path
         eq(sorted(os.listdir(top)), ["copy", "source"])
         eq(c.http("PUT", "/kv/deleted", b"again").status, 201)

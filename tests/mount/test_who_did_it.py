@@ -76,7 +76,6 @@ def test_two_commands_find_and_undo_an_rm_r(cluster, mount_as, s3):
     for name in "renamed", "deleted", "deleted-by-s3", "edited":
         (docs / "guide" / f"to-be-{name}").write_text("old")
     (docs / "stays").write_text("old")
-    kvctl(cluster, "snapshot", "create", "hourly")
     (docs / "guide/to-be-renamed").rename(docs / "renamed")
     (docs / "guide/to-be-deleted").unlink()
     assert s3.call("DELETE", "box/docs/guide/to-be-deleted-by-s3").status == 204
@@ -97,39 +96,25 @@ def test_two_commands_find_and_undo_an_rm_r(cluster, mount_as, s3):
         advice = re.search(r"`(kvctl deletions --path )\S+?`", (ROOT / "docs/guide/troubleshooting.md").read_text())[1]
         shown = shell(f"{advice}box/docs --config {shlex.quote(str(cluster.config_path))}")
         assert re.search(rf"{HOST}:{careless.path} +careless +{os.getuid()} +{pid} +"
-                         rf"deleted {len(before)} keys in box/docs/guide/\n", shown), shown
-        shell(shown.splitlines()[-1])
+                         rf"deleted {len(before)} keys in box/docs/guide/, by rm\n", shown), shown
+        shell(shown.splitlines()[-1] + " --yes")
 
     docs = mount_as("fresh").path / "box/docs"
     after = described(docs / "guide")
-    del before["."][3], after["."][3]  # the others have changed the directory's time since the snapshot
+    del before["."][3], after["."][3]  # a directory's time does not come back
     assert after == before
     assert {p.name: p.read_text() for p in docs.iterdir() if p.is_file()} == {"renamed": "old", "stays": "newer"}
 
 
 def test_a_key_that_another_has_deleted_since_stays_deleted(cluster, mount):
     put_each(cluster, "d%20'%C3%A4/a", "d%20'%C3%A4/b")
-    kvctl(cluster, "snapshot", "create", "s")
+    assert b"no such deletion" in kvctl(cluster, "deletions").stdout
     folder = mount.path / "d 'ä"
     run("rm", folder / "a", folder / "b")
     put_each(cluster, "d%20'%C3%A4/b")
     assert cluster.http("DELETE", "/kv/d%20'%C3%A4/b").status == 204
-    shell(kvctl(cluster, "deletions").stdout.decode().splitlines()[-1])
+    shell(kvctl(cluster, "deletions").stdout.decode().splitlines()[-1] + " --yes")
     assert [entry["key"] for entry in cluster.http("GET", "/kv").json()["keys"] if entry["size"]] == ["d 'ä/a"]
-
-
-def test_the_restore_tells_of_keys_that_are_newer_than_the_snapshot(cluster, mount):
-    put_each(cluster, "old")
-    assert b"no such deletion" in kvctl(cluster, "deletions").stdout
-    kvctl(cluster, "snapshot", "create", "s")
-    put_each(cluster, "new")
-    run("rm", mount.path / "old", mount.path / "new")
-    [found] = ask(cluster, "deletions")["runs"]
-    done = kvctl(cluster, "snapshot", "restore", "s", "--deleted-by", found["run"], code=5)
-    assert b"the snapshot does not have: 1" in done.stderr
-    assert cluster.http("GET", "/kv/old").body == b"old"
-    done = kvctl(cluster, "snapshot", "restore", "s", "--deleted-by", "0" * 12 + "-1-1", code=1)
-    assert b"no such run" in done.stderr
 
 
 @pytest.mark.parametrize("options", [(), ("writebehind",)])
@@ -155,7 +140,7 @@ def test_renames_and_links_are_told_from_deletions(cluster, mount_as, options):
         (f"top/{key}", action, to and f"top/{to}", "m", False) for key, action, to in [
             ("a", "renamed", "a2"), ("alias", "deleted", None), ("b", "renamed", "c"), ("c", "replaced", None),
             ("dir/", "renamed", "dir2/"), ("dir/x", "renamed", "dir2/x"), ("first", "deleted", None),
-            ("plain", "deleted", None)]])
+            ("overwritten", "overwrote", None), ("plain", "deleted", None)]])
     assert {event["pid"] for event in ask(cluster, "deletions", "--list")["events"]
             if event["action"] == "deleted" and event["key"] != f"top/{WARM}"} == {pid}
 
@@ -195,33 +180,52 @@ def test_http_s3_kvctl_and_expiry_are_named(cluster, mount, s3):
         ("one", "deleted", "http", "admin"), ("onto", "replaced", "http", "admin")])
 
 
-def test_the_log_outlasts_a_restart_and_a_node_that_is_down_is_named(cluster, mount_as):
+def test_the_trash_outlasts_a_restart_and_a_node_that_is_down_is_named(cluster, mount_as):
     put_each(cluster, "a%1Bb")
     (mount_as("m").path / "a\x1bb").unlink()
-    soon(lambda: [b"a%1Bb" in cluster.http("GET", "/activity/log", node=i).body for i in (1, 2, 3)], [True] * 3)
+    cluster.wait("repaired")
     cluster.stop(1, 2, 3)
     cluster.start(1, 2)
     for command in "deletions", "clients", "top":
         assert b"what node-3 has seen is missing" in kvctl(cluster, command, code=5).stderr
     assert events(cluster, "key", "token", "doubtful", code=5) == [("a\x1bb", "m", False)]
     done = kvctl(cluster, "deletions", "--since", "7d", code=5)
-    assert b"deleted a\\x1bb\n" in done.stdout and b"The logs reach back to" in done.stdout
-    assert b"--since 7d reaches beyond the logs" in done.stderr
-    cluster.start(3, extra=["--deletion-log", "0"])
-    assert b"--deletion-log 0" in kvctl(cluster, "deletions", code=5).stderr
-    assert not list(cluster.data_dir(3).glob("deletions*"))
+    assert b"deleted a\\x1bb, by " in done.stdout and b"The trash reaches back to" in done.stdout
+    assert b"--since 7d reaches beyond the trash" in done.stderr
+
+
+def test_a_token_sees_only_its_prefix_and_nothing_older_than_itself(cluster):
+    def delete(*keys):
+        for key in keys:
+            assert cluster.http("DELETE", f"/kv/{key}").status == 204
+
+    def seen():
+        done = kvctl(cluster, "--json", "--token-file", token, "deletions", "--list", "--path", "team/")
+        return {event["key"] for event in json.loads(done.stdout)["events"]}
+
+    def delete_anew():
+        put_each(cluster, "team/new", "elsewhere")
+        delete("team/new", "elsewhere")
+        return seen()
+
+    put_each(cluster, "team/stays", "team/former")
+    delete("team/former")
+    token = cluster.dir / "team.token"
+    token.write_bytes(kvctl(cluster, "token", "create", "team", "--prefix", "team/").stdout)
+    soon(delete_anew, {"team/new"})  # a token's time of creation has whole seconds
+    kvctl(cluster, "--token-file", token, "deletions", "--path", "elsewhere", code=4)
 
 
 def test_bad_input_is_named_and_only_an_admin_may_ask(cluster):
     for *args, named in [("deletions", "--since", "2 fortnights"), ("top", "--sort", "colour"),
-                         ("top", "--every", "0"), ("snapshot", "restore", "s", "--deleted-by", "me")]:
+                         ("top", "--every", "0")]:
         assert named.encode() in kvctl(cluster, *args, named, code=2).stderr
     assert b"is on no kvfs mount" in kvctl(cluster, "deletions", "--path", "/team", code=2).stderr
     token = cluster.dir / "writer.token"
     token.write_bytes(kvctl(cluster, "token", "create", "writer").stdout)
-    for command in "deletions", "clients", "top":
+    for command in "clients", "top":
         assert b"admin token" in kvctl(cluster, "--token-file", token, command, code=4).stderr
-    for path in "/activity", "/activity/log", "/activity/overview":
+    for path in "/activity", "/activity/overview":
         assert cluster.http("GET", path, token=token.read_text().strip()).status == 403
 
 

@@ -102,6 +102,7 @@ READS = [("READ", None), ("READ", "WANT_VALUE"), ("READ", "PEEK"), ("READ", "REC
          ("LIST", None), ("LIST", "DELIMITER"), ("LIST", "BOUNDED_WALK"),
          ("READ", "CONDITIONAL"), ("LIST", "NO_SKIP"), ("FETCH", None), ("FETCH", "EXCERPTS"), ("HOLD", None),
          ("READ", "BY_BLOCKS"), ("READ", "COMPRESSED"), ("FETCH", "COMPRESSED")]
+NEWEST, OLDEST = bytes(7) + b"\2", b"\xff" * 6 + b"\0\0"  # the ends of keys of the trash
 WRITES = [("PREPARE", {}), ("ACCEPT", {}), ("ACCEPT", {"flag": "SAME_VALUE"}), ("ACCEPT", {"tree": True}),
           ("PREPARE", {"flag": "GRACE"}), ("READ", {"flag": "PARENTS"}), ("STAGE", {"value": b"x"}),
           ("ACCEPT", {"flag": "EXEMPT"}), ("TURN", {}), ("ACCEPT", {"flag": "FOR_ACCESS"}),
@@ -139,6 +140,11 @@ MESSAGES = [
       for key, who in [(b"team/", VALID), (b"team", READERS), (TABLE, ADMINS)]),
     *(("DELEGATE", b"\0journal/" + tree + b"batch", {"tag": wire.HOLDER}, who)
       for tree, who in [(b"team/", TEAM_WRITERS), (b"", WRITERS)]),
+    *(("TRASH", key, {"flag": flag}, who) for flag in (None, "DELIMITER", "NO_SKIP")
+      for key, who in [(b"team/", VALID), (b"team/a\0", VALID), (b"team", READERS)]),
+    *(("READ", b"\0gone/" + name + bytes(9) + inverted_stamp, {}, who)
+      for name, inverted_stamp, who in [(b"team/a", NEWEST, VALID), (b"team", NEWEST, READERS),
+                                        (b"team/a", OLDEST, ADMINS)]),
     ("READ", b"\0snapshots", {}, VALID),
     ("PREPARE", b"\0snapshots", {}, ADMINS),
     ("READ", SNAPSHOT + b"team/a", {}, VALID),

@@ -856,12 +856,12 @@ static void on_forwards_read(void *arg, struct read_result *res)
 
     for (unsigned i = 1; i <= N_DEPARTURES; i++)
         assert_int_equal(record_forward(&res->rec.rec, FILE_BASE * 2 + i, &to),
-                         i > N_DEPARTURES - 16);
+                         i > N_DEPARTURES - 15);
     on_ended(arg, res->err, NULL);
 }
 
 /* One file or directory after another is created at the key, and renamed. */
-static void assert_keeps_16_forwards(const char *key)
+static void assert_keeps_15_forwards(const char *key)
 {
     struct sim_client *cl = plant_tree(1, false);
     struct read_args read = {.key = span_str(key)};
@@ -887,11 +887,11 @@ static void assert_keeps_16_forwards(const char *key)
     sim_free(cl->sim);
 }
 
-static void a_key_keeps_its_last_16_forwards(void **state)
+static void a_key_keeps_its_last_15_forwards(void **state)
 {
     (void)state;
-    assert_keeps_16_forwards("file");
-    assert_keeps_16_forwards("directory/");
+    assert_keeps_15_forwards("file");
+    assert_keeps_15_forwards("directory/");
 }
 
 /* Returns a tree whose mover has died with its target reserved, where a key has then appeared. */
@@ -1014,7 +1014,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_move_reserves_then_commits_and_only_then_renames),
         cmocka_unit_test(a_move_that_is_refused_leaves_nothing_behind),
         cmocka_unit_test(a_claim_or_an_origin_alone_moves_nothing),
-        cmocka_unit_test(a_key_keeps_its_last_16_forwards),
+        cmocka_unit_test(a_key_keeps_its_last_15_forwards),
         cmocka_unit_test(a_key_whose_new_name_is_taken_stays_until_the_move_is_repeated),
         cmocka_unit_test(a_directory_whose_new_name_is_taken_keeps_its_keys),
         cmocka_unit_test(keys_that_stay_keep_their_rights_wherever_the_mover_dies_or_stalls),

@@ -35,10 +35,10 @@ static void a_recent_unlink_is_known_whatever_ids_follow(void **state)
 
     (void)state;
     for (uint32_t pid = 1; pid <= 3000; pid++)
-        outcomes_add_unlink(o, (uint64_t)pid << 32, (struct authorship){.pid = pid});
+        outcomes_add_author(o, (uint64_t)pid << 32, &(struct authorship){.who.pid = pid});
     for (uint32_t pid = 2000; pid <= 3000; pid++)
-        assert_int_equal(outcomes_get_unlink(o, (uint64_t)pid << 32).pid, pid);
-    assert_true(outcomes_get_unlink(o, 1).is_other);
+        assert_int_equal(outcomes_get_author(o, (uint64_t)pid << 32).who.pid, pid);
+    assert_true(outcomes_get_author(o, 1).is_other);
     outcomes_free(o);
 }
 
