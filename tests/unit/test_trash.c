@@ -48,6 +48,8 @@ static int setup(void **state)
     f->tap.route = route;
     f->sim->tap = &f->tap;
     f->client = f->sim->clients[0]->client;
+    for (unsigned i = 0; i < N_NODES; i++)
+        assert_int_equal(retention_found(replica_retention(f->sim->nodes[i].replica), 1), 0);
     sim_run(f->sim, SECOND_US);
     deafen(f, 0);
     *state = f;

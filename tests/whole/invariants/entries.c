@@ -45,7 +45,7 @@ void check_statement(struct version *v)
     struct removal last = removal_of(v->parent), next = removal_of(v);
     bool has_jumped = stamp_time_us(removal_last_stamp(&last)) > /* "a stamp of wrong clocks" */
                       stamp_time_us(next.stamp) + 86400 * UINT64_C(1000000) &&
-                      episode_touches(&world.clocks_ahead, 0);
+                      world_may_trust_wrong_time(0);
 
     if (next.stamp != last.stamp && id_map_get(&statements, statement_id(v->key, next.stamp)) == 0)
         (void)id_map_set(&statements, statement_id(v->key, next.stamp), (uintptr_t)v);
