@@ -3,13 +3,13 @@
 
 /* clang-format off */
 static const struct policy policies[] = {
-    /*                                trusts  defers   orders   fenced */
-    /*                                cache   changes  changes         */
-    [MOUNT_DEFAULT]                = {false,  false,   false,   false},
-    [MOUNT_NOCTO]                  = {true,   false,   false,   false},
-    [MOUNT_WRITE_BEHIND]           = {true,   true,    true,    false},
-    [MOUNT_EXCLUSIVE]              = {false,  false,   false,   true},
-    [MOUNT_EXCLUSIVE_WRITE_BEHIND] = {true,   true,    true,    true},
+    /*                                trusts  defers   fenced */
+    /*                                cache   changes         */
+    [MOUNT_DEFAULT]                = {false,  false,   false},
+    [MOUNT_NOCTO]                  = {true,   false,   false},
+    [MOUNT_WRITE_BEHIND]           = {true,   true,    false},
+    [MOUNT_EXCLUSIVE]              = {false,  false,   true},
+    [MOUNT_EXCLUSIVE_WRITE_BEHIND] = {true,   true,    true},
 };
 /* clang-format on */
 

@@ -23,11 +23,10 @@ struct policy {
     /*
      * May a change wait in the key cache after its call, even a close? Only a barrier then stores
      * it for certain. Otherwise a close flushes, and a name is stored before its call returns.
-     * Such a mount defers, and trusts its cache, only where core_owns() says so.
+     * Such a mount defers, and trusts its cache, only where core_owns() says so. It also orders the
+     * changes to different files, which programs otherwise do by fsync.
      */
     bool defers_changes;
-    /* Does the mount order the changes to different files? Otherwise programs do, by fsync. */
-    bool orders_changes;
     /*
      * Must no change take effect after a successor has taken the tree? The mount then holds a
      * tenancy, seals what it reads, writes only within the tree, and ends if it loses that.

@@ -19,7 +19,7 @@ int order_bound(struct caller *who, struct file *f)
 {
     uint64_t n_bytes = 0;
 
-    if (!f->fs->policy.orders_changes)
+    if (!f->fs->policy.defers_changes)
         return 0;
     file_lock(f);
     for (unsigned i = 0; i < f->n_batches; i++)
@@ -56,7 +56,7 @@ static int commit_others(struct fs *fs, struct caller *who, const struct inode *
                          enum ordered_files which)
 {
     struct buf ids = {0};
-    int err = fs->policy.orders_changes ? writeback_list_dirty(fs->writeback, changed, &ids) : 0;
+    int err = fs->policy.defers_changes ? writeback_list_dirty(fs->writeback, changed, &ids) : 0;
 
     for (struct cursor c = cursor_of(buf_span(&ids)); err == 0 && cursor_left(&c) > 0;)
         err = commit_in_order(fs, who, cursor_u64(&c), which);

@@ -193,7 +193,7 @@ void on_fsyncdir(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_
 {
     struct mount *m = mount_of(req);
     /* fdatasync(2) does not ask for the times. */
-    bool syncs_all = !datasync || m->fs->policy.orders_changes;
+    bool syncs_all = !datasync || m->fs->policy.defers_changes;
     struct caller who;
     int err = 0;
 

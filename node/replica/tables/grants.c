@@ -224,7 +224,6 @@ int grants_take(struct grants *t, const struct requester *by, struct claim claim
                               .epoch = by->epoch,
                               .granted_us = now_us(t),
                               .expiry_us = now_us(t) + DELEGATION_EXPIRY_US,
-                              .actor = actor_id(actor_of(by)),
                               .name = actor_name(actor_of(by))};
     memcpy(g->token, actor_of(by)->token, sizeof(g->token));
     if (buf_set(&g->prefix, claim.prefix) == 0 && buf_set(&g->journal, journal) == 0) {

@@ -28,7 +28,6 @@ struct granted_dir {
     uint64_t granted_us, expiry_us;
     uint64_t recalled_us, told_us; /* when the recall began, and was last announced */
     char token[TOKEN_NAME_MAX + 1];
-    uint64_t actor; /* actor_id() of the mount */
     struct actor_text name, recaller;
 };
 
