@@ -357,6 +357,31 @@ static void a_large_file_is_read_on_under_its_new_name(void **state)
     }
 }
 
+/* After a pause a node's latency is so high that it counts as up for long after a power cut. */
+static void a_silent_node_holds_up_only_one_fetch(void **state)
+{
+    for (unsigned node = 0; node < TESTBED_NODES_MAX; node++) {
+        struct world *w = *state;
+        struct health *health = cluster_health(w->b.cluster);
+        struct health_info info = health_get(health, node);
+        struct handle *h;
+        uint64_t begun_us;
+        char byte;
+
+        put_large(&w->a, "f", '1');
+        h = mounted_open(&w->b, "f", O_RDONLY, NULL);
+        begun_us = vt_now();
+        health_answered(health, node, clock_now_us(), 8000000, false, 0, info.incarnation);
+        testbed_set_node(w->bed, node, TESTBED_NODE_SILENT);
+        for (uint64_t off = LARGE; off > 0; off -= LARGE / 10)
+            assert_int_equal(read_at(&w->b, h, off - 1, &byte), 0);
+        assert_in_range(vt_now() - begun_us, 0, TESTBED_TIMEOUT_MS * 1000);
+        mounted_close(&w->b, h);
+        assert_int_equal(mounts_teardown(state), 0);
+        assert_int_equal(mounts_setup(state), 0);
+    }
+}
+
 static void a_read_within_a_chunk_of_a_large_file_copies_nothing(void **state)
 {
     struct world *w = *state;
@@ -1653,6 +1678,7 @@ int main(int argc, char **argv)
         ON_ONE_NODE(a_name_can_go_while_an_old_large_version_of_it_is_being_read),
         TEST(a_read_at_the_end_of_a_renamed_file_does_not_ask_the_cluster),
         TEST(a_large_file_is_read_on_under_its_new_name),
+        TEST(a_silent_node_holds_up_only_one_fetch),
         ON_ONE_NODE(a_read_within_a_chunk_of_a_large_file_copies_nothing),
         TEST(a_large_file_that_is_read_opens_again_at_once_after_all_but_its_bytes_changed),
         ON_ONE_NODE(what_is_read_from_the_kernels_pages_is_not_continued_with_another_version),

@@ -49,7 +49,8 @@ void bandwidth_demote_slow(const struct client *c, enum flow_kind kind, struct l
     for (unsigned i = u->n_fit; i-- > 0;) {
         unsigned node = u->nodes[i];
 
-        if (bandwidth_is_slow(c, node, kind, u)) {
+        if (bandwidth_is_slow(c, node, kind, u) ||
+            (kind == FLOW_DOWNLOAD && health_get(client_health(c), node).stalls)) {
             u->n_fit--;
             memmove(u->nodes + i, u->nodes + i + 1, (u->n_fit - i) * sizeof(node));
             u->nodes[u->n_fit] = node;

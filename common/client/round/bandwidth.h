@@ -19,7 +19,7 @@ unsigned bandwidth_n_blocks(const struct client *c, unsigned node, enum flow_kin
 /* True if the node has been measured to be much slower than some fit node in `others`. */
 bool bandwidth_is_slow(const struct client *c, unsigned node, enum flow_kind kind,
                        const struct lineup *others);
-/* Moves slow nodes behind the other fit nodes, and no longer counts them in n_fit. */
+/* Moves slow and stalling nodes behind the other fit ones, and no longer counts them in n_fit. */
 void bandwidth_demote_slow(const struct client *c, enum flow_kind kind, struct lineup *u);
 
 #endif
