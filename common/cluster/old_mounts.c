@@ -101,10 +101,10 @@ static int lock_prefix(struct old_mounts_bar *b, struct span prefix, struct lock
         }
         (void)nanosleep(&(struct timespec){.tv_nsec = PAUSE_NS}, NULL);
     }
-    /* A table that is full of our mounts' locks must not limit their number. */
-    if (err == 0 || err == -ENOLCK)
+    if (err == 0)
         return 0;
-    return err_set(why, err, "locking the tree: %s", strerror(-err));
+    return err_set(why, err, "locking the tree: %s",
+                   err == -ENOLCK ? "too many write-behind mounts" : strerror(-err));
 }
 
 int old_mounts_bar(struct old_mounts_bar *b, struct err *why)

@@ -27,7 +27,7 @@ struct old_mounts_opts {
 /* Call these in order. 0 or -ENOMEM. */
 int old_mounts_new(const struct old_mounts_opts *opts, struct old_mounts_bar **out);
 struct lock_manager *old_mounts_manager(struct old_mounts_bar *b); /* borrowed */
-/* Blocks while an old mount is closing or may be dead. -EBUSY: one is alive; -EINTR. */
+/* Blocks while an old mount is closing or may be dead. -EBUSY: one is alive; -ENOLCK, -EINTR. */
 int old_mounts_bar(struct old_mounts_bar *b, struct err *why);
 /* These accept NULL. */
 void old_mounts_interrupt(struct old_mounts_bar *b); /* any thread; does not block */
