@@ -10,6 +10,7 @@
 #include "common/base/log.h"
 #include "fs/core/dirtime.h"
 #include "fs/core/marker.h"
+#include "fs/file/bound.h"
 
 static int store_file(void *arg, struct caller *helper, struct file *f)
 {
@@ -22,6 +23,32 @@ static int store_tree(struct fs *fs, struct caller *who, struct span prefix)
 {
     return files_run_parallel(who, file_list(fs, &prefix),
                               (struct file_job){.selects = file_is_unstored, .run = store_file});
+}
+
+static bool is_open_and_linked(void *, struct file *f)
+{
+    return file_inode(f)->state == INODE_LINKED && file_status(f).in_use;
+}
+
+static int find_file(void *fs, struct caller *helper, struct file *f)
+{
+    struct read_result res = {0};
+    struct found found;
+    int err = bound_read(fs, helper, file_inode(f), REACH_HANDLE, (struct read_args){0}, &res,
+                         &found);
+
+    read_result_fini(&res);
+    return err == -ENOENT || err == -ESTALE ? 0 : err;
+}
+
+/*
+ * A deferred move names no files, so those that another mount has renamed before the delegation
+ * must leave first. The cache of keys answers for the others.
+ */
+static int find_open_files(struct fs *fs, struct caller *who, struct span prefix)
+{
+    return files_run_parallel(who, file_list(fs, &prefix),
+                              (struct file_job){is_open_and_linked, find_file, fs});
 }
 
 static int compare_ids(const void *a, const void *b)
@@ -43,7 +70,7 @@ static void leave_unmoved_files(struct fs *fs, struct span prefix, struct buf *m
     for (struct file *f; (f = file_next(&all)) != NULL;) {
         struct inode *in = file_inode(f);
 
-        if (in->state == INODE_LINKED && file_status(f).in_use &&
+        if (is_open_and_linked(NULL, f) &&
             (n == 0 || bsearch(&in->id, moved->data, n, sizeof(uint64_t), compare_ids) == NULL)) {
             inode_set_state(fs->inodes, in, INODE_DISPLACED);
             inode_track(fs->inodes, in);
@@ -92,7 +119,7 @@ static int add_entry(void *ctx, const struct entry *e)
 
 /* Nothing stops a move once it is committed, so a directory that enters a quota is listed first. */
 static int move_if_room(struct fs *fs, struct caller *who, struct move_args *args,
-                        struct inode *const parents[2], struct buf *moved)
+                        struct inode *const parents[2], struct moved_files *moved)
 {
     struct measurement m = {fs, who, {.key = args->to, .from = args->from}};
     int err = 0;
@@ -113,16 +140,19 @@ static int move_alone(struct fs *fs, struct caller *who, struct inode *dir, stru
                       struct inode *const parents[2])
 {
     int err = fs_has_pending(fs, args->to) ? -ENOTEMPTY : store_tree(fs, who, args->from);
-    bool was_owned = core_owns_key(fs, args->from);
-    struct buf moved = {0};
+    struct moved_files moved = {0};
 
+    if (err == 0 && core_owns_key(fs, args->from))
+        err = find_open_files(fs, who, args->from);
+    else
+        args->deferral = DEFER_NEVER;
     if (err == 0)
         err = dir_keep(fs, who, dir);
     if (err == 0)
         err = move_if_room(fs, who, args, parents, &moved);
-    if (err == 0 && !was_owned && !core_owns_key(fs, args->to)) /* a deferred move names no files */
-        leave_unmoved_files(fs, args->from, &moved);
-    buf_fini(&moved);
+    if (err == 0 && moved.is_known)
+        leave_unmoved_files(fs, args->from, &moved.ids);
+    buf_fini(&moved.ids);
     if (err == 0)
         return move_inodes(fs, dir, args);
     if (who->call == CALL_RENAME && who->answer_early == NULL) {
