@@ -109,12 +109,13 @@ void losses_record(struct losses *l, const struct loss *loss)
     struct unreported u = {loss->file, loss->err};
 
     assert(loss->err < 0);
-    log_event(EVENT_NOT_STORED, "key=%s error=%s reason=%s cause=%s",
-              log_quote(loss->key.data, loss->key.len), strerrorname_np(-loss->err),
-              log_text(loss->reason != NULL ? loss->reason : ""), cause_names[loss->cause]);
+    if (!loss->is_known)
+        log_event(EVENT_NOT_STORED, "key=%s error=%s reason=%s cause=%s",
+                  log_quote(loss->key.data, loss->key.len), strerrorname_np(-loss->err),
+                  log_text(loss->reason != NULL ? loss->reason : ""), cause_names[loss->cause]);
     pthread_mutex_lock(&l->lock);
-    l->n++;
-    l->n_reported[READER_BARRIER] += concerns_only_file(loss->cause);
+    l->n += !loss->is_known;
+    l->n_reported[READER_BARRIER] += !loss->is_known && concerns_only_file(loss->cause);
     if (loss->file != 0) {
         (void)take_locked(l, loss->file);
         if (l->unreported.len == UNREPORTED_MAX * sizeof(u))

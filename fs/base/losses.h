@@ -29,6 +29,7 @@ struct loss {
     int err;
     const char *reason; /* for the log; may be NULL */
     uint64_t file;      /* the st_ino whose next fsync reports err; 0: a call has reported it */
+    bool is_known;      /* it was logged and counted while the file still kept the data */
 };
 
 struct losses {

@@ -115,6 +115,7 @@ void failure_note_locked(struct file *f, int err, const struct err *why)
 
 void failure_note_write_locked(struct file *f)
 {
+    f->failure.is_on_record = false;
     if (f->failure.state != FAILURE_NONE)
         enter_locked(f, FAILURE_UNREPORTED);
 }
@@ -122,6 +123,7 @@ void failure_note_write_locked(struct file *f)
 void failure_clear_locked(struct file *f)
 {
     f->failure.err = 0;
+    f->failure.is_on_record = false;
     enter_locked(f, FAILURE_NONE);
 }
 
@@ -186,9 +188,10 @@ static void discard_locked(struct file *f, unsigned first, unsigned n, enum loss
         failure_tell_handles_locked(f, cause == LOSS_UNLOCK_FAILED ? -ENOLCK : err, b->term,
                                     b->policy != BATCH_QUEUED);
     }
-    record_locked(
-        f,
-        (struct loss){.cause = cause, .err = err, .file = is_reported ? 0 : file_st_ino_locked(f)});
+    record_locked(f, (struct loss){.cause = cause,
+                                   .err = err,
+                                   .file = is_reported ? 0 : file_st_ino_locked(f),
+                                   .is_known = f->failure.is_on_record});
     file_drop_batches_locked(f->fs, f, first, n);
     kernel_pages_changed(f->fs->inodes, in, 0);
     if (f->n_batches == 0 && in->state == INODE_NEW) /* it may or may not exist */
@@ -397,6 +400,19 @@ static enum event commit_event_locked(const struct file *f, enum commit_cause ca
     return is_final(err) ? COMMIT_REJECTED : COMMIT_DELAYED;
 }
 
+/*
+ * A writer keeps expired data until its close, so that each of its flushes fails. Write-behind goes
+ * on without it, so the next barrier must learn of the loss now.
+ */
+static void record_if_expired_locked(struct file *f, int err)
+{
+    if (!f->fs->policy.defers_changes || err != -ESTALE || f->failure.is_on_record ||
+        cause_locked(f, err) != LOSS_UNSTORABLE)
+        return;
+    record_locked(f, (struct loss){.cause = LOSS_UNSTORABLE, .err = err});
+    f->failure.is_on_record = true;
+}
+
 bool failure_on_commit_locked(struct file *f, enum commit_cause cause)
 {
     unsigned n_queued = file_n_queued_locked(f);
@@ -412,6 +428,8 @@ bool failure_on_commit_locked(struct file *f, enum commit_cause cause)
         return false;
     }
     outcome = decide_locked(f, commit_event_locked(f, cause), err);
+    if (outcome == KEEP)
+        record_if_expired_locked(f, err);
     if (outcome != SUPERSEDE && outcome != DROP_OLDEST && outcome != DROP_QUEUED)
         return true;
     /* A flush goes on with the other batches. */

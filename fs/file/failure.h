@@ -25,6 +25,7 @@ struct failure {
     enum failure_state state;
     int err;
     struct err why;
+    bool is_on_record; /* all dirty data counts as lost already, although the file keeps it */
 };
 
 /* --- the latest failure --- */

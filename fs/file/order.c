@@ -30,7 +30,7 @@ int order_bound(struct caller *who, struct file *f)
 
 enum ordered_files { OWNED_FILES, ALL_FILES };
 
-/* Data that can never be stored must not hold the other files up. */
+/* Data that can never be stored must not hold the other files up. failure.c records its loss. */
 static int commit_in_order(struct fs *fs, struct caller *who, uint64_t id, enum ordered_files which)
 {
     struct inode *in = inode_get(fs->inodes, id);

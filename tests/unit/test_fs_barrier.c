@@ -161,6 +161,32 @@ static void a_conflict_fails_one_barrier_and_one_sync(void **state)
     assert_int_equal(n_stored(w), 2); /* with the conflict copy */
 }
 
+static void expired_data_of_an_open_file_fails_one_barrier(void **state)
+{
+    static char large[5 << 20];
+    struct world *w = *state;
+    struct mounted *a = &w->a;
+    struct handle *from, *to;
+    uint64_t n;
+
+    mounted_put(&w->b, "g", "old");
+    mounted_put(&w->b, "f", memset(large, 'x', sizeof(large) - 1));
+    from = mounted_open(a, "f", O_RDONLY, NULL);
+    assert_int_equal(fs_unlink(a->fs, &a->root, 1, "f"), 0);
+    to = mounted_open(a, "g", O_RDWR, NULL);
+    assert_int_equal(fs_copy_range(a->fs, &a->root, from, 0, to, 0, 1 << 20, &n), 0);
+    mounted_close(a, from);
+    testbed_drop_blocks(w->bed);
+    assert_int_equal(barrier(w), -EIO);
+    assert_int_equal(barrier(w), 0);
+    mounted_write(a, to, 0, "more");
+    assert_int_equal(barrier(w), -EIO);
+    assert_int_equal(fs_flush(a->fs, &a->root, to), -ESTALE);
+    (void)fs_release(a->fs, &a->root, to);
+    assert_int_equal(barrier(w), 0);
+    assert_true(holds(w, "g", "old"));
+}
+
 static void another_mount_recalls_closed_files(void **state)
 {
     struct world *w = *state;
@@ -227,7 +253,7 @@ static void make_deep_file(struct mounted *m, struct buf *rest)
 }
 
 /* A rename that has returned cannot be refused later, when the cluster meets the key. */
-static void a_directory_rename_is_deferred_only_if_all_keys_below_it_fit(void **state)
+static void a_directory_rename_may_defer_only_if_all_keys_below_it_fit(void **state)
 {
     struct world *w = *state;
     struct mounted *a = &w->a;
@@ -243,6 +269,51 @@ static void a_directory_rename_is_deferred_only_if_all_keys_below_it_fit(void **
     assert_int_equal(barrier(w), 0);
     assert_true(holds(w, key, "deep"));
     assert_false(testbed_get(w->bed, MOUNTS_DELEGATED "ddd/", NULL));
+}
+
+static void cache_listing(struct mounted *m, const char *dir)
+{
+    struct list_args args = {.prefix = span_str(dir), .delimiter = true, .limit = LIST_LIMIT_MAX};
+    struct list_result page = {0};
+
+    assert_int_equal(cluster_list(m->cluster, &args, NULL, &page), 0);
+    list_result_fini(&page);
+}
+
+/* Mount a has d/f open, which b has renamed to g before the delegation. */
+static void move_directory_that_an_open_file_has_left(struct world *w, bool may_defer)
+{
+    struct mounted *a = &w->a, *b = &w->b;
+    struct fs_entry dir, file;
+    struct handle *h;
+
+    assert_int_equal(fs_mkdir(a->fs, &a->root, 1, "d", 0755, &dir), 0);
+    assert_int_equal(fs_create(a->fs, &a->root, dir.id, "f", 0644, O_RDWR | O_CREAT, &file, &h), 0);
+    assert_int_equal(fs_fsync(a->fs, &a->root, h), 0);
+    assert_int_equal(fs_rename(b->fs, &b->root, mounted_id(b, 1, "d"), "f", 1, "g", 0), 0);
+    keycache_note_live(cluster_keycache(a->cluster), false); /* the testbed has no feed */
+    keycache_note_live(cluster_keycache(a->cluster), true);
+    testbed_delegate(w->bed, a->cluster, MOUNTS_DELEGATED);
+    if (may_defer) {
+        cache_listing(a, MOUNTS_DELEGATED);
+        cache_listing(a, MOUNTS_DELEGATED "d/");
+    }
+    assert_int_equal(fs_rename(a->fs, &a->root, 1, "d", 1, "e", 0), 0);
+    mounted_write(a, h, 0, "data");
+    mounted_close(a, h);
+    assert_int_equal(barrier(w), 0);
+    assert_true(holds(w, "g", "data"));
+    assert_false(testbed_get(w->bed, MOUNTS_DELEGATED "e/f", NULL));
+}
+
+static void a_direct_move_leaves_an_open_file_that_was_renamed(void **state)
+{
+    move_directory_that_an_open_file_has_left(*state, false);
+}
+
+static void a_move_of_cached_keys_leaves_an_open_file_that_was_renamed(void **state)
+{
+    move_directory_that_an_open_file_has_left(*state, true);
 }
 
 /* The value is large, so that the cluster gives it another id than the cache has. */
@@ -279,10 +350,13 @@ int main(void)
         TEST(a_write_waits_for_a_stalled_batch_no_longer_than_its_own_timeout),
         TEST(a_barrier_that_fails_anywhere_is_completed_without_a_conflict),
         TEST(a_conflict_fails_one_barrier_and_one_sync),
+        TEST(expired_data_of_an_open_file_fails_one_barrier),
         TEST(another_mount_recalls_closed_files),
         TEST(a_stopped_caller_leaves_the_changes_to_the_next_barrier),
         TEST(an_overwrite_that_the_cache_refuses_is_queued_and_shows_on_its_mount),
-        TEST(a_directory_rename_is_deferred_only_if_all_keys_below_it_fit),
+        TEST(a_directory_rename_may_defer_only_if_all_keys_below_it_fit),
+        TEST(a_direct_move_leaves_an_open_file_that_was_renamed),
+        TEST(a_move_of_cached_keys_leaves_an_open_file_that_was_renamed),
         TEST(a_linked_file_keeps_its_ctime_if_its_flush_waits_for_the_previous_value),
     };
 

@@ -230,6 +230,17 @@ void testbed_delegate(struct testbed *t, struct cluster *c, const char *dir)
         vt_sleep(POLL_US);
 }
 
+void testbed_drop_blocks(struct testbed *t)
+{
+    for (unsigned node = 0; node < t->n_nodes; node++) {
+        struct store *s = t->nodes[node].store;
+        struct block_ref ref;
+
+        while (s->ops->blocks_list(s, BLOCK_HOLE, &ref, 1) > 0)
+            testbed_check(s->ops->blocks_drop(s, &ref, 1), "dropping a block", NULL);
+    }
+}
+
 void testbed_pass_time(struct testbed *t, uint64_t us)
 {
     unsigned n_hooks = t->calls.n_hooks;

@@ -59,6 +59,7 @@ void testbed_await_ignored(struct testbed *t, unsigned node);
 /* Gives the node an empty store, so it recovers until testbed_let_vote(). */
 void testbed_replace_node(struct testbed *t, unsigned node, unsigned replication_factor);
 void testbed_let_vote(struct testbed *t, unsigned node);
+void testbed_drop_blocks(struct testbed *t); /* from all nodes, as if they had expired */
 /* Returns the sender's incarnation in the last HELLO from a client that the test has opened. */
 uint64_t testbed_incarnation_told(struct testbed *t, unsigned node);
 
