@@ -156,7 +156,8 @@ struct world {
     struct episode lagging_node;      /* its messages or its disk are late */
     struct timeline slow_transfers;   /* a long message was moving over a slow link */
     struct episode full, damage, slow_node, clocks_ahead, clocks_behind;
-    bool has_changed_ring, has_skewed_mount, has_conflicts;
+    bool has_changed_ring, has_skewed_mount;
+    struct buf upset_keys;      /* see history_note_upset(), one in each line */
     uint64_t unnoticed_step_us; /* the sum of the corrections that nodes take for noise */
     uint64_t node_started_us;   /* most recently */
     unsigned n_faults;          /* running */

@@ -109,7 +109,7 @@ void __wrap_losses_record(struct losses *l, const struct loss *loss)
     history_note_setback(s, file);
     if (mode_is_write_behind(s->seat->mode) &&
         (loss->cause == LOSS_UNSTORABLE || loss->cause == LOSS_EXIT))
-        history_note_upset(s);
+        history_note_upset(s, (struct span){0});
     __real_losses_record(l, loss);
     REQUIRE(DURABLE, trees_note_discard(s, loss) || is_explained_at_once(s, loss),
             "%s discards data of %.*s, which no fault explains", s->seat->machine->name,

@@ -282,6 +282,15 @@ static bool may_have_other_ring(struct span details)
     return false;
 }
 
+/* Empty for a key in quotes, such as the home of a linked file, whose names may be anywhere. */
+static struct span key_of_conflict(struct span details)
+{
+    struct span key = text_until(&details, ' ');
+
+    (void)text_until(&key, '=');
+    return span_has_prefix(key, span_str("\"")) ? (struct span){0} : key;
+}
+
 void vet_event(const char *name, struct span details)
 {
     struct session *s = session_of_thread();
@@ -300,12 +309,9 @@ void vet_event(const char *name, struct span details)
     }
     if (strcmp(name, "write-conflict") != 0)
         return;
-    REQUIRE(SAFE_TO_SHARE, s != NULL ? may_have_lapsed(s, 0) : may_any_have_lapsed(0),
+    REQUIRE(SAFE_TO_SHARE, s != NULL && may_have_lapsed(s, 0),
             "%s has a conflict, although nothing has kept a mount from flushing",
             vt_process()->machine->name);
-    world.has_conflicts = true;
-    if (s != NULL) {
-        s->n_setbacks++;
-        history_note_upset(s);
-    }
+    s->n_setbacks++;
+    history_note_upset(s, key_of_conflict(details));
 }

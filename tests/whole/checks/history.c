@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "tests/whole/checks/discards.h"
 #include "tests/whole/checks/errors.h"
 #include "tests/whole/checks/lapses.h"
@@ -183,11 +184,23 @@ void history_note_setback(struct session *s, struct file_ref file)
     forget_unflushed(s, &file);
 }
 
-void history_note_upset(struct session *s)
+void history_note_upset(struct session *s, struct span key)
 {
     s->upset_us = vt_now();
-    world.has_conflicts = true;
+    buf_add_span(&world.upset_keys, key);
+    buf_u8(&world.upset_keys, '\n');
     forget_unflushed(s, NULL);
+}
+
+bool history_has_upset(const char *dir)
+{
+    for (struct span rest = buf_span(&world.upset_keys); rest.len > 0;) {
+        struct span key = text_until(&rest, '\n');
+
+        if (span_has_prefix(key, span_str(dir)) || span_has_prefix(span_str(dir), key))
+            return true;
+    }
+    return false;
 }
 
 /* --- what a read must see, and what it proves --- */

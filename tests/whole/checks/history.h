@@ -60,8 +60,12 @@ void change_keep(struct change *c, struct file_ref file);
 void history_note_flush(struct session *s, uint64_t begun_us);
 /* The mount has lost unflushed changes of this file. */
 void history_note_setback(struct session *s, struct file_ref file);
-/* Write-behind has had a conflict, or lost deferred data. That may affect any file. */
-void history_note_upset(struct session *s);
+/*
+ * Write-behind has had a conflict at this key, or lost deferred data. That may affect the order of
+ * any file's changes, and names near the key. An empty key stands for all.
+ */
+void history_note_upset(struct session *s, struct span key);
+bool history_has_upset(const char *dir); /* at, above or below it */
 
 /* --- a register: each change replaces the last; {0} is one that was never written --- */
 

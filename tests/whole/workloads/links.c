@@ -1,4 +1,5 @@
 /* links.c - one log gains and loses hard links, while programs use it by any of its names. */
+#include "tests/whole/checks/history.h"
 #include "tests/whole/checks/lapses.h"
 #include "tests/whole/workloads/workload.h"
 
@@ -119,7 +120,7 @@ static void check_at_end(void *model, struct program *p)
     struct buf names = {0};
     unsigned n_found = 0;
 
-    if (world.has_conflicts)
+    if (history_has_upset(l->site.dir.text))
         return;
     require_success(p, do_list(p, l->site.dir.text, &names));
     for (unsigned i = 0; i < l->n_names; i++) {

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "common/base/minmax.h"
+#include "tests/whole/checks/history.h"
 #include "tests/whole/checks/lapses.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/workloads/workload.h"
@@ -57,7 +58,7 @@ static void set_up(struct moving *m, struct program *p)
  */
 static bool sees_all(const struct moving *m, const struct program *p)
 {
-    return p->session->seat->mode != MODE_NOCTO && !world.has_conflicts &&
+    return p->session->seat->mode != MODE_NOCTO && !history_has_upset(m->site.dir.text) &&
            (m->site.area->kind == AREA_SHARED || m->site.area->latest == p->session);
 }
 
@@ -146,7 +147,7 @@ static void list(struct moving *m, unsigned at, struct program *p)
     struct buf names = {0};
 
     if (is_still_there(m, at, p, do_list(p, key_of("%s/", name_of(m, at).text).text, &names)))
-        for (unsigned i = 0; i < N_SIBLINGS && !world.has_conflicts; i++)
+        for (unsigned i = 0; i < N_SIBLINGS && !history_has_upset(m->site.dir.text); i++)
             REQUIRE(ATOMIC, has_name(&names, key_of("file%u", i).text),
                     "a listing of %s lacks file%u", name_of(m, at).text, i);
     buf_fini(&names);
@@ -217,7 +218,7 @@ static void check_at_end(void *model, struct program *p)
         }
     }
     buf_fini(&names);
-    if (world.has_conflicts)
+    if (history_has_upset(m->site.dir.text))
         return;
     REQUIRE(ATOMIC, n_found == 1, "the item in %s has %u names", m->site.dir.text, n_found);
     require_success(p, read_log(p, log_at(m, at).text, &m->log));
