@@ -113,3 +113,13 @@ def test_watchers_leave_a_new_mount_its_feed(cluster, make_mount, stack):
             status = watcher.recv(12, socket.MSG_WAITALL)[-3:]
         assert status == b"503"
     wait_feed(make_mount().path, cluster.n)
+
+
+@pytest.mark.parametrize("create", [os.mkdir, lambda path: open(path, "x").close()], ids=["mkdir", "O_EXCL"])
+def test_a_name_that_an_open_listing_shows_can_be_created_after_its_deletion(cluster, mount, create):
+    cluster.http("PUT", "/kv/d/f", b"old")
+    cluster.http("PUT", "/kv/d/g", b"")
+    with os.scandir(mount.path / "d") as listing:
+        assert next(listing).name == "f"
+        cluster.http("DELETE", "/kv/d/f")
+        create(mount.path / "d/f")

@@ -190,6 +190,7 @@ int sys_open(struct task *t, const char *path, int flags, struct open_file **out
     w.is_open = true;
     if (!(flags & O_DIRECTORY))
         t->open_call = (hash_xxh3(span_str(path)) + 2 * (uint64_t)flags) | 1U;
+    t->opens_exclusively = flags & O_EXCL;
     do
         err = try_open(&w, f, path);
     while (walk_repeats(&w, err));

@@ -150,6 +150,14 @@ enum syscall_class inspect_syscall(pid_t thread)
     return task_of(thread) != NULL ? task_of(thread)->call : SYSCALL_UNKNOWN;
 }
 
+bool inspect_needs_free_name(pid_t thread)
+{
+    const struct task *t = task_of(thread);
+
+    return t != NULL &&
+           (t->call == SYSCALL_MAKE || t->call == SYSCALL_RENAME || t->opens_exclusively);
+}
+
 /* since_us is by the mount's own clock. */
 bool inspect_may_walk_since(pid_t thread, uint64_t since_us)
 {

@@ -36,6 +36,7 @@ struct task {
     uint64_t started_us;
     enum syscall_class call;
     uint64_t open_call, n_writes;
+    bool opens_exclusively;
     unsigned n_buffers; /* of its latest write */
     struct list files;
 };

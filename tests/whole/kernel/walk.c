@@ -178,6 +178,7 @@ void call_begin(struct task *t, enum syscall_class call)
 {
     t->call = call;
     t->open_call = 0;
+    t->opens_exclusively = false;
 }
 
 struct walk walk_begin(struct task *t, enum syscall_class call)
