@@ -201,8 +201,10 @@ class TestFullDisks:
         assert cluster.http("PUT", "/kv/refused", b"v").status == 507
         mount = make_mount("writebehind", "writeback=600", "subdir=top")
         wait_feed(mount.path, cluster.n)
-        shutil.rmtree(mount.path / "d")
+        for file in list((mount.path / "d").iterdir()):
+            file.unlink()
         assert unstored(mount)["n_keys"] > 0
+        (mount.path / "d").rmdir()  # this flushes, unless the parent is delegated too
         assert (sync(mount.path), os.listdir(there)) == ((0, ""), [])
 
     def test_an_import_that_fills_them_can_be_backed_up_and_removed(self, cluster, here, there, tmp_path):
