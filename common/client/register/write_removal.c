@@ -18,6 +18,22 @@ static void note_author(struct write_op *w, const struct authorship *by, uint64_
     w->at.authored = by->is_other ? 0 : stamp;
 }
 
+/*
+ * stated: 0 unless the removal has happened earlier. After a power cut the nodes' clocks may be far
+ * behind, and an entry with their time would be too old to keep. Ballots do not go back with them.
+ */
+static uint64_t stamp_for(struct write_op *w, uint64_t stated)
+{
+    struct ballot b = w->at.ballot;
+    uint64_t now_us = max_u64(client_time(w->op.c).now_us, 1), ballot_us = ballot_time_us(b.counter);
+    /* A retry may destroy something else, so it needs another stamp. */
+    uint64_t random = hash_fmix64(b.counter ^ b.proposer);
+
+    if (ballot_us > now_us + CLOCK_SKEW_WARNING_US)
+        return max_u64(stated, stamp_make(ballot_us, random));
+    return stated != 0 ? stated : stamp_make(now_us, random);
+}
+
 struct removal write_removal_of(struct write_op *w, const struct record *old,
                                 const struct authorship *by, struct removal removal)
 {
@@ -25,9 +41,7 @@ struct removal write_removal_of(struct write_op *w, const struct record *old,
 
     sign(w, by, &removal);
     removal.state = record_state_id(old);
-    if (removal.stamp == 0) /* a retry may destroy something else, so it needs another stamp */
-        removal.stamp = stamp_make(max_u64(client_time(w->op.c).now_us, 1),
-                                   hash_fmix64(w->at.ballot.counter ^ w->at.ballot.proposer));
+    removal.stamp = stamp_for(w, removal.stamp);
     /* Who completes the removals of others cannot tell whether they are one program's. */
     removal = removal_after(&last, removal, !key_is_marker(buf_span(&w->op.key)) && !by->is_other);
     if (removal.stamp != last.stamp)
