@@ -52,6 +52,8 @@ static void set_up(void)
     struct program *p;
 
     nodes_found();
+    if (!world.has_trash)
+        REQUIRE(TRASH, kvctl(NULL, "trash off") == 0, "kvctl cannot turn the trash off");
     p = mount_checker();
     workloads_set_up(p);
     unmount_checker(p);
@@ -185,6 +187,8 @@ static void check_leftovers(struct program *p)
     struct descriptor d;
 
     remove_snapshots();
+    REQUIRE(TRASH, kvctl(NULL, "trash off") == 0 && kvctl(NULL, "trash empty --yes") == 0,
+            "kvctl cannot empty the trash");
     unmount_checker(p);
     if (disks_have_intents()) {
         world.scrub_period_s = world.clock_wait_s = 15;

@@ -209,6 +209,7 @@ static void draw_settings(void)
     world.tombstone_age_s = world.spares_majority && !faults_include(DELAYS_LONG) && chance(800)
                                 ? world.timeout_s + 4
                                 : 0;
+    world.has_trash = chance(world.block_lease_s != 0 || world.tombstone_age_s != 0 ? 350 : 850);
     if (world.tombstone_age_s != 0) /* so that some are dropped amid writes and faults */
         world.duration_us = max_u64(world.duration_us, 4 * world.tombstone_age_s * VT_S);
     world.scrub_period_s =
@@ -229,6 +230,7 @@ static void draw_settings(void)
     tally_add(TOPIC_WORLD, "small machines", world.has_small_machines);
     tally_add(TOPIC_WORLD, "short pages", world.page_len != 0);
     tally_add(TOPIC_WORLD, "tokens", world.has_tokens);
+    tally_add(TOPIC_WORLD, "a trash", world.has_trash);
     tally_add(TOPIC_WORLD, "short leases", world.block_lease_s != 0);
     tally_add(TOPIC_WORLD, "short-lived tombstones", world.tombstone_age_s != 0);
 }

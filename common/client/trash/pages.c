@@ -225,7 +225,7 @@ static void ask(struct fetching *f, unsigned node)
     struct window_slot *slot;
 
     if (info.release != RELEASE_UNKNOWN && !release_is_at_least(info.release, RELEASE(0, 12)))
-        f->refusal = err_set(&f->job.why, -ENOMEDIUM, TRASH_UNDECIDED);
+        f->refusal = err_set(&f->job.why, -ENOMEDIUM, TRASH_IS_UNDECIDED);
     if (f->refusal < 0 || (!f->asks_down && !info.up && info.seen_us != 0)) {
         from->state = SOURCE_ABSENT;
         return;
@@ -266,7 +266,7 @@ static int conclude(struct fetching *f)
     if (ret < 0)
         return ret;
     if (ret == 1 && s->layout == client_layout(op->c))
-        return s->reach.begins_us != 0 ? 0 : err_set(&f->job.why, -ENOMEDIUM, TRASH_UNDECIDED);
+        return s->reach.begins_us != 0 ? 0 : err_set(&f->job.why, -ENOMEDIUM, TRASH_IS_UNDECIDED);
     if (now_us >= op->began_us + 1000ULL * client_limit_ms(op->c))
         return err_wrap(&f->job.why, -EHOSTDOWN, "too few nodes respond to read the trash");
     ret = open_sources(s, client_layout(op->c));

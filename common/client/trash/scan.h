@@ -17,7 +17,7 @@
 #include "common/client/register/register.h"
 #include "common/proto/trash/entry.h"
 
-#define TRASH_UNDECIDED                                                                            \
+#define TRASH_IS_UNDECIDED                                                                         \
     "this cluster has no trash yet: finish its upgrade with 'kvctl trash keep 1d' or 'kvctl "      \
     "trash off'"
 
@@ -97,7 +97,7 @@ const struct trash_reach *trash_scan_reach(const struct trash_scan *s);
 
 /*
  * Fetches the next page. -EHOSTDOWN: the nodes that respond do not cover the ring. -ENOMEDIUM: the
- * cluster has no trash yet, as TRASH_UNDECIDED says. -EACCES: the prefix is beyond the token's.
+ * cluster has no trash yet, as TRASH_IS_UNDECIDED says. -EACCES: the prefix is beyond the token's.
  */
 struct op *client_scan_trash(struct client *c, struct trash_scan *s, op_done_fn *done, void *arg);
 

@@ -11,7 +11,7 @@
 struct expected {
     struct key key;
     pid_t pid;
-    unsigned n_seen;
+    unsigned n_done, n_seen;
 };
 
 static struct id_map seats; /* by pid: the index of the program's seat, plus 1 */
@@ -31,8 +31,15 @@ static pid_t reported_pid(const struct program *p)
 
 void deletions_expect(const struct program *p, const char *key)
 {
-    struct expected e = {key_of("%s", key), reported_pid(p), 0};
+    struct expected e = {key_of("%s", key), reported_pid(p), .n_done = 1};
+    struct expected *all = (void *)expectations.data;
 
+    for (size_t i = 0; i < expectations.len / sizeof(e); i++) {
+        if (all[i].pid == e.pid && strcmp(all[i].key.text, key) == 0) {
+            all[i].n_done++;
+            return;
+        }
+    }
     if (e.pid != 0) /* nothing else would tell it from earlier deletions of the key */
         buf_add(&expectations, &e, sizeof(e));
 }
@@ -56,7 +63,7 @@ static void check_event(const json_t *event, struct expected *all, size_t n)
         return;
     REQUIRE(TRASH,
             strcmp(text_of(event, "address"), world.seats[seat - 1].machine->name) == 0,
-            "[%d] has deleted %s on %s, but the log names %s", pid, key,
+            "[%d] has deleted %s on %s, but the trash names %s", pid, key,
             world.seats[seat - 1].machine->name, text_of(event, "client"));
     for (size_t i = 0; i < n; i++)
         all[i].n_seen += all[i].pid == pid && strcmp(all[i].key.text, key) == 0;
@@ -81,6 +88,7 @@ void deletions_check(void)
     }
     json_decref(root);
     for (i = 0; i < n; i++)
-        REQUIRE(TRASH, all[i].n_seen == 1, "the deletion of %s by [%d] is logged %u times",
-                all[i].key.text, all[i].pid, all[i].n_seen);
+        REQUIRE(TRASH, all[i].n_seen == all[i].n_done,
+                "[%d] has deleted %s %u times, but the trash says %u", all[i].pid, all[i].key.text,
+                all[i].n_done, all[i].n_seen);
 }

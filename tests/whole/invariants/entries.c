@@ -1,6 +1,8 @@
 /* entries.c - the rules of trash.md: each removal is stated, and its entry has what it destroyed. */
 #include "tests/whole/invariants/mirror.h"
 
+#include <inttypes.h>
+
 #include "common/base/hash.h"
 #include "common/base/id_map.h"
 #include "common/proto/attrs/marker.h"
@@ -55,7 +57,9 @@ void check_statement(struct version *v)
                 show_key(v->key));
     if (next.stamp != last.stamp && !has_jumped)
         REQUIRE(TRASH, next.stamp > removal_last_stamp(&last) && next.previous >= last.stamp,
-                "%s breaks the chain of %s", show_ballot(v->ballot), show_key(v->key));
+                "%s breaks the chain of %s: its stamp is of %" PRIu64 " us, the last of %" PRIu64,
+                show_ballot(v->ballot), show_key(v->key), stamp_time_us(next.stamp),
+                stamp_time_us(removal_last_stamp(&last)));
 }
 
 /* --- entries --- */

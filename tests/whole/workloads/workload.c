@@ -15,7 +15,7 @@
 static const struct workload *const table[] = {
     &appends, &overwrites, &replacements, &patches, &file_moves, &directory_moves,
     &links,   &races,      &locks,        &trees,   &swaps,      &expiry,
-    &quotas,  &snapshots,  &backups,      &dates,   &commands,
+    &quotas,  &snapshots,  &backups,      &dates,   &commands,   &undoing,
 };
 
 #define N_WORKLOADS (sizeof(table) / sizeof(table[0]))
@@ -56,6 +56,8 @@ void workloads_draw(void)
         if (table[i]->step_on_mount != NULL || table[i]->step_over_http != NULL)
             tally_add(TOPIC_WORKLOAD, table[i]->name, 0);
         if (i >= N_MAIN && chance(depends_on_clocks && faults_include(SKEWS_CLOCKS) ? 500 : 100))
+            world.workloads |= 1U << i;
+        if (table[i] == &undoing && chance(world.has_trash ? 300 : 0))
             world.workloads |= 1U << i;
         if (table[i] == &trees && chance(650))
             world.workloads |= 1U << i;

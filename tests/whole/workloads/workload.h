@@ -33,7 +33,7 @@ struct workload {
 
 extern const struct workload trees, overwrites, replacements, patches, appends, file_moves,
     directory_moves, links, races, locks, swaps, expiry, dates, quotas, snapshots, backups,
-    commands;
+    commands, undoing;
 
 /* Sets world.workloads. */
 void workloads_draw(void);
