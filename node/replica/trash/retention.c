@@ -96,6 +96,10 @@ static int load(struct retention *t)
         err = -EBADMSG;
     if (err == 0)
         err = trash_policy_decode(cursor_bytes(&c, cursor_left(&c)), &state.policy);
+    if (err == -ENOENT && feature_is_used(t->store, FEATURE_TRASH)) { /* it was salvaged */
+        state = (struct state){.policy = TRASH_POLICY_OF_NEW};
+        err = 0;
+    }
     if (err == 0)
         err = apply(t, state);
     buf_fini(&bytes);
