@@ -25,6 +25,7 @@
 #define FREE_PART 10U /* of the disk is kept free, up to ... */
 #define FREE_LEN_MAX (UINT64_C(64) << 30)
 #define MEMORY_PART 10U
+#define MEMORY_KEY_LEN 512U          /* what Redis takes for a key, beyond its bytes */
 #define ENTRIES_MAX 1000000U         /* unless there are more other records */
 #define TRIFLE_LEN (256U << 10)      /* of records and small values: no write waits for less */
 #define MARGIN_MAX (32U << 20)       /* beyond a write's own bytes, for the writes beside it */
@@ -32,6 +33,11 @@
 #define CREDIT_MAX (16U << 20)
 #define COMPACT_LEN (64U << 20)      /* bounds a compaction, for which writes may wait */
 #define COMPACT_PART 16U             /* of that must be erased */
+/* Erasing takes room itself, in the store's log and in tables that are not yet written out. */
+#define TOLL_PART 32U
+#define TOLL_LEN_MIN (2U << 20)
+#define TOLL_LEN_MAX (256U << 20)
+#define FLUSH_LEN (4U << 20)         /* of new small values: worth writing out for a client */
 #define WAIT_US 1000000U             /* of a write; clients allow for as much collection */
 #define CATCH_UP_US 400000U
 #define TICK_US 1000000U
@@ -83,7 +89,7 @@ struct eviction {
     struct appraisal *appraisal; /* under way, or NULL */
     struct mark appraising;      /* as that began */
     uint64_t appraisal_busy_us, appraised_us, appraise_us;
-    uint64_t settled_us;
+    uint64_t settled_us, flushed_len;
     struct flows settling; /* as of the last change that was seen */
 
     pthread_mutex_t lock; /* innermost; for the rest, most of which only a step changes */
@@ -100,6 +106,11 @@ struct eviction {
 static uint64_t minus_or_zero(uint64_t a, uint64_t b)
 {
     return a - min_u64(a, b);
+}
+
+static uint64_t scaled(uint64_t n, uint64_t part, uint64_t whole)
+{
+    return (uint64_t)((double)n * (double)part / (double)whole);
 }
 
 static uint64_t cluster_time_us(const struct eviction *e)
@@ -148,15 +159,39 @@ static uint64_t collected_len_locked(const struct eviction *e)
     return (e->r->blocks.n_collected - e->pending.n_collected) * BLOCK_LEN_MAX;
 }
 
-uint64_t eviction_gain(struct eviction *e)
+struct gain {
+    uint64_t of_tables, of_blocks;
+};
+
+static struct gain gain_of(struct eviction *e)
 {
-    uint64_t gain;
+    struct gain g;
 
     pthread_mutex_lock(&e->lock);
-    gain = min_u64(e->total.record_len + e->total.flat_len, e->tables_len) + tree_gain_locked(e) +
-           minus_or_zero(e->pending.promised_len, collected_len_locked(e));
+    g.of_tables = min_u64(e->total.record_len + e->total.flat_len, e->tables_len);
+    g.of_blocks =
+        tree_gain_locked(e) + minus_or_zero(e->pending.promised_len, collected_len_locked(e));
     pthread_mutex_unlock(&e->lock);
-    return gain;
+    return g;
+}
+
+uint64_t eviction_gain(struct eviction *e)
+{
+    struct gain g = gain_of(e);
+
+    return g.of_tables + g.of_blocks;
+}
+
+void eviction_count_as_free(struct eviction *e, struct store_stats *stats)
+{
+    struct gain g = gain_of(e);
+    uint64_t len = min_u64(g.of_tables + g.of_blocks, stats->n_bytes);
+    uint64_t toll = min_u64(TOLL_LEN_MIN + len / TOLL_PART, TOLL_LEN_MAX);
+    uint64_t room = minus_or_zero(len + min_u64(g.of_tables, stats->n_doubled), toll);
+
+    stats->n_bytes -= len;
+    stats->disk_free = min_u64(stats->disk_free + len, stats->disk_total);
+    stats->disk_room = min_u64(stats->disk_room + room, stats->disk_free);
 }
 
 /* What a step goes by. */
@@ -273,8 +308,7 @@ static void add_pending(struct eviction *e, struct flows before, uint64_t gain)
     len = e->flows.erased.tree_len - before.erased.tree_len;
     if (len > 0) {
         if (e->appraised.tree_len > 0)
-            len = (uint64_t)((double)len * (double)e->appraised.gain /
-                             (double)e->appraised.tree_len);
+            len = scaled(len, e->appraised.gain, e->appraised.tree_len);
         collected = collected_len_locked(e);
         *p = (struct pending){.len = minus_or_zero(p->len, collected) + max_u64(len, 1),
                               .promised_len =
@@ -352,6 +386,7 @@ static struct need find_need(const struct eviction *e, const struct figures *f,
 {
     uint64_t least = free_len_min(stats), room = stats->disk_room + f->pending_len;
     uint64_t n_max = max_u64(ENTRIES_MAX, minus_or_zero(stats->n_keys, f->total.n));
+    uint64_t memory_len = bulk_len(f->total) + f->total.n * MEMORY_KEY_LEN;
     struct need need = {.is_short = stats->disk_room < max_u64(least, wanted),
                         .is_urgent = stats->disk_room < max_u64(least / 2, wanted),
                         .is_waited_for = stats->disk_room < wanted};
@@ -362,9 +397,10 @@ static struct need find_need(const struct eviction *e, const struct figures *f,
     } else if (room < least && bulk_contents_len(f->total) > 0) {
         need.why = SHORTAGE_DISK;
         need.excess = (struct excess){.len = least + least / 4 - room, .spares_authors = true};
-    } else if (bulk_len(f->total) > trash_len_max(e, stats)) {
+    } else if (memory_len > trash_len_max(e, stats)) {
         need.why = SHORTAGE_MEMORY;
-        need.excess.len = bulk_len(f->total) - trash_len_max(e, stats);
+        need.excess.len =
+            1 + scaled(bulk_len(f->total), memory_len - trash_len_max(e, stats), memory_len);
     } else if (f->total.n > n_max) {
         need.why = SHORTAGE_ENTRIES;
         need.excess.n = f->total.n - n_max;
@@ -600,12 +636,28 @@ int eviction_excuse(struct replica_request *rq, uint64_t len)
     return request_fail(rq, -EAGAIN, EVICTING_TEXT);
 }
 
+/* Small values take several times their room until the store has written them to its tables. */
+static void flush_locked(struct eviction *e)
+{
+    struct span start = key_rules(KEY_TRASH)->prefix;
+    uint64_t arrived_len = figures_of(e).mark.flows.arrived.flat_len;
+
+    if (e->store->ops->compact != NULL && arrived_len >= e->flushed_len + FLUSH_LEN) {
+        e->store->ops->compact(e->store, start, start);
+        e->flushed_len = arrived_len;
+    }
+    measure_tables_locked(e);
+}
+
 void eviction_catch_up(struct eviction *e)
 {
     uint64_t end_us = replica_now_us(e->r) + CATCH_UP_US;
 
     if (!has_trash(e))
         return;
+    pthread_mutex_lock(&e->step_lock);
+    flush_locked(e);
+    pthread_mutex_unlock(&e->step_lock);
     for (int ret = 1; ret > 0 && replica_now_us(e->r) < end_us;) {
         pthread_mutex_lock(&e->step_lock);
         ret = evict_step_locked(e, 0);

@@ -46,6 +46,8 @@ struct pass_request *eviction_request(struct eviction *e);
 
 /* Returns the room that evicting all entries would free: rather too little than too much. */
 uint64_t eviction_gain(struct eviction *e);
+/* Moves that from the store's bytes to its free room. */
+void eviction_count_as_free(struct eviction *e, struct store_stats *stats);
 uint64_t eviction_n_entries(struct eviction *e); /* an estimate */
 bool eviction_may_have_entries(struct eviction *e);
 

@@ -23,7 +23,7 @@ static bool has_room(struct replica *r, uint64_t recent_len)
 
     if (r->opts.store->ops->stats(r->opts.store, &stats) < 0)
         return true;
-    replica_count_trash_as_free(r, &stats);
+    eviction_count_as_free(r->eviction, &stats);
     return stats.disk_room >= min_u64(stats.disk_total / KEPT_PART, KEPT_LEN_MAX) +
                                   RECENT_FACTOR * min_u64(recent_len, RECENT_LEN_MAX);
 }

@@ -59,6 +59,7 @@ struct store_stats {
     uint64_t disk_room; /* of disk_free: what new data may still take */
     uint64_t n_bytes; /* roughly what keys, records and values take */
     uint64_t n_saved; /* what its blocks would take beyond that if none were compressed */
+    uint64_t n_doubled; /* of n_bytes: for these it keeps as much room again, to compact them */
 };
 
 #define STORE_DROP_MAX 255U

@@ -5,6 +5,7 @@ import pytest
 
 from clusters.clocks import ClockedCluster
 from clusters.elastic import join
+from clusters.kvredis import RedisCluster
 from clusters.tokens import TokenCluster
 from features.trash_space import discard, entries, held, summary
 from kvctl import kvctl, run
@@ -116,6 +117,17 @@ def test_blocks_that_other_keys_share_or_that_shrink_are_not_promised(cluster):
     kvctl(cluster, "snapshot", "delete", "one")
     cluster.wait("snapshots")
     assert 6 * MIB <= held(cluster) < 6.3 * MIB
+
+
+def test_on_redis_it_takes_a_tenth_of_the_memory(make_cluster):
+    cluster = make_cluster(RedisCluster, n=1, rf=1, redis_args=["--maxmemory", "40mb"])
+    cluster.wait("trash")
+    discard(cluster, "too-large", os.urandom(5 * MIB))
+    assert entries(cluster) == {1} and held(cluster) < MIB
+    for i in range(120):
+        discard(cluster, str(i), os.urandom(50_000))
+    soon(lambda: held(cluster) <= 4 * MIB, True)
+    assert held(cluster) > 2 * MIB and summary(cluster)["shortened"]["reason"] == "memory"
 
 
 def set_clocks(cluster, seconds):

@@ -437,7 +437,7 @@ static uint64_t large_room;
 static int large(struct store *s, struct store_stats *out)
 {
     (void)s;
-    *out = (struct store_stats){large_room, 1ull << 40, 1, large_room, 16ull << 30, 0};
+    *out = (struct store_stats){large_room, 1ull << 40, 1, large_room, 16ull << 30, 0, 0};
     return 0;
 }
 

@@ -31,10 +31,8 @@
 #define OPEN_FILES_MAX 512
 #define TABLE_ZSTD_LEVEL 1
 #define ZLIB_WINDOW_BITS (-14) /* the default, which cannot be left out */
-/* One compaction rewrites at most this much (more if level 0, the newest tables, is large) ... */
+/* One compaction rewrites at most this much (more if level 0, the newest tables, is large). */
 #define REWRITE_LEN_MAX (384ull << 20)
-/* ... and all together this much: two at a time, the first of all of level 0 and of the next. */
-#define REWRITE_ROOM_MAX (1ull << 30)
 /*
  * Block names are random, so each merge of new tables rewrites the whole next level, of up to
  * 256 MiB. The default of 4 does that three times as often. Writes are slowed down at 20.

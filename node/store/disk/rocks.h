@@ -141,6 +141,8 @@ int rocks_sync(struct rocks *r);
 void rocks_let_rewrite(struct rocks *r, bool may);
 /* Compresses the tables that are written from now on, but not the records', which lookups read. */
 void rocks_compress(struct rocks *r);
+/* For two compactions at a time, the first of all of level 0 and of the next. */
+#define REWRITE_ROOM_MAX (1ull << 30)
 /*
  * Sets *out to the most bytes that compaction needs until the tables that it replaces are removed.
  */

@@ -456,12 +456,15 @@ static int disk_drop(struct store *base, struct span key)
 static void disk_compact(struct store *base, struct span from, struct span to)
 {
     struct disk *s = disk_of(base);
+    uint64_t room;
 
     if (!reserve_has_room(s->reserve) || rocks_flush(s->rocks) < 0 ||
         !reserve_lets_rewrite(s->reserve, false) ||
         rocks_compact(s->rocks, ROCKS_DATA, from, to) < 0 ||
         rocks_compact(s->rocks, ROCKS_META, from, to) < 0)
         atomic_store(&s->has_waste, true);
+    if (rocks_rewrite_room(s->rocks, &room) == 0) /* a write may be waiting for that room too */
+        reserve_for_rewriting(s->reserve, room);
 }
 
 /* What is not flushed yet does not count, since erasing it would leave the log as it is. */
@@ -680,6 +683,7 @@ static int disk_stats(struct store *base, struct store_stats *out)
     err = rocks_n_keys(s->rocks, ROCKS_META, &stats.n_keys);
     if (err == 0)
         err = rocks_size(s->rocks, &stats.n_bytes);
+    stats.n_doubled = stats.n_bytes < REWRITE_ROOM_MAX ? stats.n_bytes : 0;
     stats.n_bytes += value_dir_size(s->values);
     stats.n_saved = atomic_load(&s->n_saved);
     if (err < 0)

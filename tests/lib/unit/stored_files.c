@@ -39,19 +39,26 @@ static struct buf key_in(uint64_t snapshot, const char *name)
     return key;
 }
 
-void stored_file_link(struct store *s, uint64_t snapshot, const char *name, struct block_ref root)
+void stored_file_put(struct store *s, struct span key, struct block_ref root)
 {
     struct record rec = {.version = {.counter = 1, .proposer = 1},
                          .flags = RECORD_TREE,
                          .size = STORED_FILE_LEN,
                          .generation = 1,
                          .root = root};
-    struct buf key = key_in(snapshot, name), encoded = {0};
+    struct buf encoded = {0};
     int err;
 
-    record_encode(&encoded, buf_span(&key), &rec);
-    err = s->ops->put(s, buf_span(&key), buf_span(&encoded), span_str(""), NULL, false);
+    record_encode(&encoded, key, &rec);
+    err = s->ops->put(s, key, buf_span(&encoded), span_str(""), NULL, false);
     assert(err == 0);
     buf_fini(&encoded);
+}
+
+void stored_file_link(struct store *s, uint64_t snapshot, const char *name, struct block_ref root)
+{
+    struct buf key = key_in(snapshot, name);
+
+    stored_file_put(s, buf_span(&key), root);
     buf_fini(&key);
 }

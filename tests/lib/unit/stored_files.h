@@ -10,5 +10,6 @@
 struct block_ref stored_file_make(struct store *s);
 /* Stores a record with that value, in the snapshot with this number, or with 0 as a live key. */
 void stored_file_link(struct store *s, uint64_t snapshot, const char *name, struct block_ref root);
+void stored_file_put(struct store *s, struct span key, struct block_ref root); /* under any key */
 
 #endif
