@@ -41,6 +41,7 @@ const struct command trash_command = {
     .only_inspects = true,
     .choices = "",
     .summary = "Show the trash's retention, reach, size and exclusions.",
+    .details = "The subcommands keep, off, exclude, include and empty change it.",
     .manual = MANUAL "#retention",
     .run = run_show,
 };

@@ -6,8 +6,9 @@ import pytest
 
 import mixed
 from cases import with_previous_release
+from clusters.elastic import join
 from host.users import acting_as
-from kvctl import kvctl
+from kvctl import kvctl, run
 from kvtest import soon
 
 
@@ -75,3 +76,15 @@ def test_undo_names_what_an_old_mount_has_destroyed(cluster, make_mount):
         assert b"docs/" + name in done.stdout + done.stderr
     assert {p.name: p.read_text() for p in (make_mount().path / "docs").iterdir()} == {
         "by-new": "first", "overwritten": "second"}
+
+
+@with_previous_release
+def test_an_old_node_founds_no_trash_and_cannot_join_one(make_cluster, release):
+    cluster = make_cluster(mixed.Mixed, old_build=release.build(), start=False)
+    cluster.upgraded = {1, 2}
+    cluster.start()
+    assert run(cluster, "trash") == {"state": "undecided"}
+    assert b"upgrade them first: node-3" in kvctl(cluster, "trash", "off", code=1).stderr
+    cluster.upgrade_node(3)
+    kvctl(cluster, "trash", "off")
+    assert b"the release of node-4 has no trash" in kvctl(cluster, "node", "add", *join(cluster, 4), code=1).stderr
