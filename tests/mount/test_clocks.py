@@ -13,7 +13,7 @@ HOUR, DAY, YEAR = 3600, 86400, 365 * 86400
 
 class ClockCluster(TokenCluster):
     def __init__(self):
-        super().__init__(fsync="never", args=["--tombstone-age", "2"])
+        super().__init__(fsync="never", args=["--tombstone-age", "2"], trash=False)
         self.clocks = WallClocks(self.dir)
 
     def command(self, i, extra=()):

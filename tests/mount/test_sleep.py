@@ -21,7 +21,7 @@ def read_uncached(f):
     return os.pread(f.fileno(), len(STAGED), 0)
 
 
-with Claims() as t, Cluster(base_port=PORT, fsync="never", args=["--block-lease", "8"]) as c:
+with Claims() as t, Cluster(base_port=PORT, fsync="never", args=["--block-lease", "8"], trash=False) as c:
     for key in ("bystander", "read", "overwritten"):
         eq(c.http("PUT", f"/kv/{key}", OLD).status, 201)
     m = c.mount("m", ["timeout=30"])

@@ -151,7 +151,7 @@ def test_at_most_64_mib_are_unflushed(mount, here, there, n_files):
 class TestExpiredBlocks:
     @pytest.fixture
     def cluster(self, make_cluster):
-        return make_cluster(n=1, rf=1, args=["--block-lease", "1"])
+        return make_cluster(n=1, rf=1, args=["--block-lease", "1"], trash=False)
 
     @contextlib.contextmanager
     def cut_off_until_blocks_expire(self, cluster, mount):

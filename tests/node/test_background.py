@@ -68,7 +68,8 @@ def snapshots(t, c):
 
 
 with Claims() as claims:
-    with Cluster(4, BASE, fsync="never", config={"hash": "fnv1a-mix"}, args=["--tombstone-age", "1"]) as cluster:
+    with Cluster(4, BASE, fsync="never", config={"hash": "fnv1a-mix"}, args=["--tombstone-age", "1"],
+                 trash=False) as cluster:
         tombstones(claims, cluster)
     need_root()
     with SmallDiskCluster(96, n=1, rf=1, base_port=BASE, fsync="never") as cluster:

@@ -25,7 +25,7 @@ def corrupt(c, i, block):
     path.write_bytes(path.read_bytes().replace(sample, bytes(64)))
 
 
-with Claims() as t, Cluster(3, args=["--block-lease", "5"]) as c:
+with Claims() as t, Cluster(3, args=["--block-lease", "5"], trash=False) as c:
     eq(c.http("PUT", "/kv/k", VALUE).status, 201)
     c.wait_same(["k"], 60, "all replicas have the value")
 

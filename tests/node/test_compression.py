@@ -57,6 +57,7 @@ def test_users_see_plain_sizes_and_admins_the_saving(make_cluster):
     c.crash(1)
     assert saved(c, 1) >= before
     assert c.http("DELETE", "/kv/d/text").status == 204
+    kvctl(c, "trash", "empty")
     wait_until(lambda: (saved(c, 2), pack_bytes(c, 2)) == (0, 0), 60, "the blocks are collected")
 
 

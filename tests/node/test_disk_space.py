@@ -103,6 +103,7 @@ with Claims() as t, Cluster(1, rf=1, base_port=BASE + 6, fsync="never") as idle:
         for k in range(100, 2000):
             eq(idle.http("DELETE", f"/kv/{k}", conn=conn).status, 204)
     assert used(idle) > 50 * MIB
+    kvctl(idle, "trash", "empty")
 
     with t.claim("tokens are created and revoked while Redis is full"), \
             RedisCluster(n=1, rf=1, base_port=BASE + 7, fsync="never", redis_args=["--maxmemory", "4mb"]) as c:

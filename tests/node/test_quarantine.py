@@ -245,7 +245,7 @@ def test_the_keys_behind_a_corrupt_part_of_a_table_are_found(stopped, export):
 
 
 def test_a_deletion_in_the_readable_part_of_a_corrupt_table_holds(make_cluster, export):
-    cluster = make_cluster(n=1, rf=1, args=["--tombstone-age", "1"])
+    cluster = make_cluster(n=1, rf=1, args=["--tombstone-age", "1"], trash=False)
     put_all(cluster, {"removed": b""})  # only a record, so no deletion in another table hides it
     cluster.restart()
     assert cluster.http("DELETE", "/kv/removed").status == 204

@@ -119,7 +119,7 @@ def under_load(t, c):
 
 
 with Claims() as t:
-    with Cluster(3, BASE, args=["--tombstone-age", "1", "--scrub-period", "1"]) as c:
+    with Cluster(3, BASE, args=["--tombstone-age", "1", "--scrub-period", "1"], trash=False) as c:
         # Tombstones come first, before any restart: versions written after one are ahead of the clock.
         for part in (tombstones, behind, damaged, under_load):
             part(t, c)

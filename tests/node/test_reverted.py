@@ -147,7 +147,7 @@ def ring_change(t, c):
 
 
 with Claims() as t:
-    with Cluster(3, BASE, args=["--tombstone-age", "1"]) as c:
+    with Cluster(3, BASE, args=["--tombstone-age", "1"], trash=False) as c:
         one_node(t, c)
     with Cluster(3, BASE) as c:
         whole_cluster(t, c)

@@ -163,7 +163,7 @@ def stop(t, c):
         wait_until(lambda: n_values(c) == 24, 60, "one file each")
 
 
-with Claims() as t, ShimCluster(n=1, rf=1) as c:
+with Claims() as t, ShimCluster(n=1, rf=1, trash=False) as c:
     c.start(extra=["--block-lease", "600"])  # no file is collected while files are counted
     with contextlib.ExitStack() as stack:
         gateways = [stack.enter_context(Gateway(c.config_path, c.port(2 + i), c.dir / f"gateway-{i}.log")).wait_ready()

@@ -47,7 +47,7 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
         eq(key_counts(3), (1, 199))
 
     with t.claim("each background task shows its state and progress, in /status and kvctl"):
-        names = ["backups", "cleanup", "collect", "compact", "credentials", "deadlines", "delegations", "deletions",
+        names = ["backups", "cleanup", "collect", "compact", "credentials", "deadlines", "delegations",
                  "expire", "flush", "journals",
                  "links", "marks", "memory", "moves", "quotas", "reap", "redate", "repair", "schedule", "scrub",
                  "snapshots", "store-watch", "sweep", "task-times", "trash", "turns"]

@@ -21,7 +21,7 @@ class World(Cluster):
         self.machines, self.clocks = machines, None
         self.running = set(range(1, n + 1))  # the nodes, but for faults
         hosts = {i: machines[self.machine_of(i)].address for i in [GATE, *range(1, n + N_SPARES + 1)]}
-        super().__init__(n=n, start=False, hosts=hosts, args=REPAIR_OPTIONS)
+        super().__init__(n=n, start=False, hosts=hosts, args=REPAIR_OPTIONS, trash=False)  # it would keep tombstones
         self.keep_always, self.keep = self.keep, True  # until the run has succeeded
         self.clocks = WallClocks(self.dir)
         try:
