@@ -39,6 +39,7 @@ nav:
       - guide/caching.md
       - guide/writebehind.md
       - guide/watching.md
+      - guide/trash.md
       - guide/snapshots.md
       - guide/quotas.md
       - guide/http.md

@@ -25,7 +25,8 @@ if meson.can_run_host_binaries()
   endforeach
   option_tables = run_target('reference-options',
     command: [fill_reference, '--update',
-      files('../docs/operations/backups.md', '../docs/operations/configuration.md', '../docs/operations/kvctl.md')])
+      files('../docs/guide/trash.md', '../docs/operations/backups.md', '../docs/operations/configuration.md',
+        '../docs/operations/kvctl.md')])
   log_events = run_target('reference-log-events',
     command: ['python3', '-B', files('reference/log_events.py'), '--update', meson.project_source_root()])
   alias_target('reference', option_tables, log_events)
