@@ -6,8 +6,6 @@
  */
 #include <errno.h>
 
-#include "common/base/hash.h"
-#include "common/base/minmax.h"
 #include "common/base/text.h"
 #include "common/client/register/expiry.h"
 #include "common/proto/attrs/marker.h"
@@ -165,13 +163,8 @@ static int add_step(struct planner *p, struct span name, struct name_pair pair)
     rc = pair.name.len > 0 ? vacancy_check(&u->vacancy, &pair) : -ENOMEM;
     if (rc == 0 && undo_obstacle_of(pair.difference) != OBSTACLE_NONE)
         return (rc = fail(p, name, undo_obstacle_of(pair.difference))) < 0 ? rc : 1;
-    if (pair.difference != DIFF_NONE)
-        u->report.n_bytes += pair.saved->rec.rec.size;
-    else
-        pair.saved = pair.live;
-    u->report.n_moved_back += pair.former_name.len > 0;
     if (rc == 0)
-        rc = summary_add(&u->report.summary, &pair);
+        rc = undo_report_add(&u->report, &pair);
     return rc < 0 ? rc : tree_writer_plan(u->writer, &pair);
 }
 
@@ -276,7 +269,7 @@ static int plan_overwrite(struct planner *p, const struct wish *w)
             return 0;
         rc = id_map_set(&p->overwritten_us, number, w->pick->time_us);
         if (rc == 0)
-            rc = id_map_set(&u->last_overwrites, number, hash_xxh3(buf_span(&w->saved->key)) | 1);
+            rc = id_map_set(&u->last_overwrites, number, undo_name_id(buf_span(&w->saved->key)));
     }
     if (rc == 0)
         rc = pick_is_back(&u->past, w->name, w->saved, w->live, &is_back);
@@ -391,35 +384,67 @@ static int is_back(struct planner *p, const struct wish *w, bool *out)
     return *out ? 0 : pick_is_back(&p->u->past, w->name, file, w->live, out);
 }
 
-struct journal {
+struct succession {
     const struct choice *choice;
     uint64_t time_us;
-    bool is_spent;
+    bool is_found;
 };
 
-static int visit_database(void *journal, const struct trash_event *e)
+static int visit_other(void *succession, const struct trash_event *e)
 {
-    struct journal *j = journal;
+    struct succession *s = succession;
 
-    j->is_spent |= e->group == 0 && e->time_us > j->time_us && e->removal.kind == REMOVAL_DELETED &&
-                   choice_match(j->choice, e) != MATCH_NO;
+    s->is_found |= e->group == 0 && e->time_us > s->time_us && e->removal.kind == REMOVAL_DELETED &&
+                   choice_match(s->choice, e) != MATCH_NO;
     return 0;
+}
+
+/* Fails the name, and returns 1, if a later deletion of the other key is selected. */
+static int yield_to(struct planner *p, const struct wish *w, struct span other,
+                    enum obstacle obstacle)
+{
+    struct succession s = {&p->u->choice, .time_us = w->pick->time_us};
+    int rc = past_of_name(&p->u->past, other, visit_other, &s);
+
+    return rc == 0 && s.is_found && (rc = fail(p, w->name, obstacle)) == 0 ? 1 : rc;
 }
 
 /*
  * SQLite commits by deleting its journal, and rolls back if it finds that again. Whoever removes a
- * whole directory meets the database first. Returns 1 for such a journal.
+ * whole directory meets the database first.
  */
 static int check_journal(struct planner *p, const struct wish *w)
 {
     struct span database = database_of_log(w->name);
-    struct journal j = {&p->u->choice, .time_us = w->pick->time_us};
-    int rc = 0;
 
-    if (database.len > 0 && text_is(text_from(w->name, database.len), "-journal") &&
-        w->pick->is_by_mount && past_has_name(&p->u->past, database))
-        rc = past_of_name(&p->u->past, database, visit_database, &j);
-    return rc == 0 && j.is_spent && (rc = fail(p, w->name, OBSTACLE_SPENT_JOURNAL)) == 0 ? 1 : rc;
+    return database.len > 0 && text_is(text_from(w->name, database.len), "-journal") &&
+                   past_has_name(&p->u->past, database)
+               ? yield_to(p, w, database, OBSTACLE_SPENT_JOURNAL)
+               : 0;
+}
+
+/* Of a file and a directory of one name, the one that was removed last comes back. */
+static int check_directory(struct planner *p, const struct wish *w)
+{
+    struct buf dir = {0};
+    int rc;
+
+    if (id_map_get(&p->u->removed_dirs, undo_name_id(w->name)) == 0)
+        return 0;
+    buf_add_span(&dir, w->name);
+    buf_u8(&dir, '/');
+    rc = dir.err < 0 ? dir.err : yield_to(p, w, buf_span(&dir), OBSTACLE_CLASH);
+    buf_fini(&dir);
+    return rc;
+}
+
+static int plan_absent(struct planner *p, const struct wish *w)
+{
+    int rc = w->pick->is_by_mount ? check_journal(p, w) : 0;
+
+    if (rc == 0 && w->pick->is_by_mount)
+        rc = check_directory(p, w);
+    return rc != 0 ? rc : add_creation(p, w);
 }
 
 static int refuse_occupied(struct planner *p, const struct wish *w)
@@ -450,7 +475,7 @@ static int plan_name(struct planner *p, struct wish w)
     if (has_expired(p, w.saved))
         return fail(p, w.name, OBSTACLE_EXPIRED);
     if (is_absent)
-        return (rc = check_journal(p, &w)) != 0 ? rc : add_creation(p, &w);
+        return plan_absent(p, &w);
     if (w.pick->kind == REMOVAL_DELETED || p->u->into.len > 0 || cut_row_is_denied(w.live))
         return refuse_occupied(p, &w);
     return add_replacement(p, &w);

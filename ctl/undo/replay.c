@@ -4,8 +4,6 @@
  */
 #include <errno.h>
 
-#include "common/base/hash.h"
-#include "common/base/minmax.h"
 #include "common/base/private_errors.h"
 #include "common/base/text.h"
 #include "common/proto/attrs/marker.h"
@@ -18,11 +16,6 @@ struct replay {
     struct undo *u;
     struct id_map barred; /* by hash: the directories that are too open to get anything */
 };
-
-static uint64_t id_of(struct span key)
-{
-    return max_u64(hash_xxh3(key), 1);
-}
 
 void undo_renew_vacancy(struct undo *u)
 {
@@ -68,7 +61,7 @@ static int meet_directory(struct replay *r, const struct key_change *c)
     if (rc == 0 && is_closed && c->rec.size == 0)
         rc = pick_is_back(&r->u->past, c->key, &saved, &live, &is_back);
     if (rc == 0 && !is_closed)
-        rc = id_map_set(&r->barred, id_of(c->key), OBSTACLE_MORE_OPEN);
+        rc = id_map_set(&r->barred, undo_name_id(c->key), OBSTACLE_MORE_OPEN);
     row_fini(&live);
     return rc < 0 ? rc : withdraw(r, c, is_back ? OBSTACLE_NONE : OBSTACLE_OCCUPIED);
 }
@@ -87,7 +80,7 @@ static int on_end(void *replay, const struct key_change *c, int rc)
         return rc;
     if (key_is_marker(c->key) && rc == -EEXIST)
         return meet_directory(r, c);
-    rc = key_is_marker(c->key) ? id_map_set(&r->barred, id_of(c->key), obstacle)
+    rc = key_is_marker(c->key) ? id_map_set(&r->barred, undo_name_id(c->key), obstacle)
                                : restorer_note_failure(&r->u->restorer, c);
     return rc < 0 ? rc : withdraw(r, c, obstacle);
 }
@@ -98,7 +91,7 @@ static int find_barrier(struct replay *r, struct span name)
     int rc = tree_writer_await(r->u->writer, name);
 
     while (rc == 0 && r->barred.n_used > 0 && (name = key_parent(name)).len > 0)
-        rc = (int)id_map_get(&r->barred, id_of(name));
+        rc = (int)id_map_get(&r->barred, undo_name_id(name));
     return rc;
 }
 
@@ -106,7 +99,7 @@ static bool is_superseded(const struct undo *u, const struct step *s)
 {
     uint64_t last = s->pair.same_file ? id_map_get(&u->last_overwrites, s->live_number) : 0;
 
-    return last != 0 && last != (hash_xxh3(buf_span(&s->pair.saved->key)) | 1);
+    return last != 0 && last != undo_name_id(buf_span(&s->pair.saved->key));
 }
 
 static struct key_change change_of(struct replay *r, const struct step *s)

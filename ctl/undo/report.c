@@ -5,9 +5,11 @@
 #include <inttypes.h>
 #include <time.h>
 
+#include "common/base/minmax.h"
 #include "common/base/quantity.h"
 #include "ctl/base/output.h"
 
+#define N_MOVES_SHOWN 5U
 #define JSON_LEN_MAX (64U << 10) /* that is held back */
 
 static const struct {
@@ -46,6 +48,17 @@ static const struct {
     [OBSTACLE_TOO_LONG] = {"too_long", "its key would be too long"},
 };
 
+int undo_report_add(struct undo_report *r, const struct name_pair *p)
+{
+    if (p->difference != DIFF_NONE)
+        r->n_bytes += p->saved->rec.rec.size;
+    if (p->former_name.len > 0 && (r->n_moved_back++ < N_MOVES_SHOWN || r->summary.lists_all)) {
+        buf_bytes16(&r->moves, p->name);
+        buf_bytes16(&r->moves, p->former_name);
+    }
+    return r->moves.err < 0 ? r->moves.err : summary_add(&r->summary, p);
+}
+
 int undo_report_fail(struct undo_report *r, struct span name, enum obstacle obstacle)
 {
     r->n_failed++;
@@ -57,6 +70,7 @@ int undo_report_fail(struct undo_report *r, struct span name, enum obstacle obst
 void undo_report_fini(struct undo_report *r)
 {
     summary_fini(&r->summary);
+    buf_fini(&r->moves);
     tree_plan_fini(&r->failures);
 }
 
@@ -121,7 +135,19 @@ int undo_print_runs(const struct choice *c, bool is_numbered)
     return table_print(&t);
 }
 
-static void print_unselected(const struct choice *c)
+static void print_moves(const struct undo_report *r)
+{
+    output_line("  first rename %" PRIu64 " file%s back", r->n_moved_back, plural(r->n_moved_back));
+    for (struct cursor c = cursor_of(buf_span(&r->moves)); cursor_left(&c) > 0;) {
+        struct span from = cursor_bytes16(&c), to = cursor_bytes16(&c);
+
+        output_line("    %.*s to %.*s", (int)from.len, from.data, (int)to.len, to.data);
+    }
+    if (r->n_moved_back > N_MOVES_SHOWN && !r->summary.lists_all)
+        output_line("    ...");
+}
+
+static void print_unselected(const struct undo_report *r, const struct choice *c)
 {
     struct run_part sums[N_REMOVAL_KINDS] = {0};
     struct buf what = {0};
@@ -129,6 +155,7 @@ static void print_unselected(const struct choice *c)
     for (size_t i = 0; i < c->runs.n; i++)
         for (enum removal_kind kind = REMOVAL_DELETED; kind < N_REMOVAL_KINDS; kind++)
             sums[kind].n_keys += c->is_chosen[i] ? c->runs.all[i].parts[kind].n_keys : 0;
+    sums[REMOVAL_RENAMED].n_keys -= min_u64(r->n_moved_back, sums[REMOVAL_RENAMED].n_keys);
     add_counts(&what, c, sums, false);
     if (what.len > 0)
         output_line("Not selected: %.*s.%s", (int)what.len, what.data,
@@ -149,8 +176,7 @@ void undo_print_plan(const struct undo_report *r, const struct choice *c)
         if (counts[d] > 0)
             summary_print(&r->summary, d);
     if (r->n_moved_back > 0)
-        output_line("  first give %" PRIu64 " renamed file%s the former name back", r->n_moved_back,
-                    plural(r->n_moved_back));
+        print_moves(r);
     if (r->n_parents > 0)
         output_line("  make %" PRIu64 " missing director%s above them", r->n_parents,
                     r->n_parents == 1 ? "y" : "ies");
@@ -164,10 +190,10 @@ void undo_print_plan(const struct undo_report *r, const struct choice *c)
         output_line("Removed more than once: %" PRIu64
                     " key%s. --until selects an earlier version.",
                     r->n_with_earlier, plural(r->n_with_earlier));
-    print_unselected(c);
+    print_unselected(r, c);
     for (enum obstacle o = OBSTACLE_BARE; o < N_OBSTACLES && summary_changes(&r->summary) > 0; o++)
         if (r->n_by_obstacle[o] > 0)
-            output_line("Cannot bring back %" PRIu64 " key%s. For each, %s.", r->n_by_obstacle[o],
+            output_line("Cannot bring back %" PRIu64 " key%s: %s.", r->n_by_obstacle[o],
                         plural(r->n_by_obstacle[o]), reasons[o].text);
 }
 

@@ -16,11 +16,14 @@ struct undo_report {
     uint64_t n_bytes;
     uint64_t n_parents, n_substitutes; /* directories that are not selected, but needed */
     uint64_t n_moved_back;             /* files that return to their former names */
-    uint64_t n_with_earlier;           /* names of which the runs have destroyed several versions */
+    struct buf moves;        /* the first of those: both names, each as by buf_bytes16() */
+    uint64_t n_with_earlier; /* names of which the runs have destroyed several versions */
     uint64_t n_failed, n_by_obstacle[N_OBSTACLES];
     struct tree_plan failures;
 };
 
+/* Counts a selected name that is back, or is to be. */
+int undo_report_add(struct undo_report *r, const struct name_pair *p);
 /* Notes a selected name that does not come back. */
 int undo_report_fail(struct undo_report *r, struct span name, enum obstacle obstacle);
 void undo_report_fini(struct undo_report *r);

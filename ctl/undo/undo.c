@@ -33,6 +33,8 @@ static int on_removal(void *survey, struct span name, const struct trash_event *
     s->has_below |= name.len > u->past.path.len || key_is_marker(name);
     if (e->entry != NULL && e->entry->links.role == LINK_ALIAS && e->entry->rec.rdev != 0)
         rc = id_map_set(&u->linked, e->entry->rec.rdev, 1);
+    if (rc == 0 && key_is_marker(name))
+        rc = id_map_set(&u->removed_dirs, undo_name_id(span_of(name.data, name.len - 1)), 1);
     u->progress.n_keys++;
     progress_update(&u->progress);
     return rc < 0 ? rc : choice_note(&u->choice, e);
@@ -266,6 +268,7 @@ static int run(struct ctl *ctl, struct err *err)
     tree_writer_free(u.writer);
     undo_report_fini(&u.report);
     id_map_fini(&u.linked);
+    id_map_fini(&u.removed_dirs);
     id_map_fini(&u.last_overwrites);
     buf_fini(&u.target);
     return rc;

@@ -5,6 +5,7 @@
 #ifndef KVFS_CTL_UNDO_UNDO_H
 #define KVFS_CTL_UNDO_UNDO_H
 
+#include "common/base/hash.h"
 #include "ctl/snapshot/vacancy.h"
 #include "ctl/undo/report.h"
 #include "ctl/write/restorer.h"
@@ -19,17 +20,23 @@ struct undo {
     struct past past;
     struct choice choice;
     struct id_map linked; /* the numbers of the files that have lost an alias within the path */
+    struct id_map removed_dirs; /* by undo_name_id(), without the slash */
     struct span into;
     struct buf target; /* that, and the path */
     struct tree_writer *writer;
     struct link_table anchors;
     struct restorer restorer;
     struct vacancy vacancy;
-    /* By the number of an overwritten file: the hash of the entry that it is to get. */
+    /* By the number of an overwritten file: the undo_name_id() of the entry that it is to get. */
     struct id_map last_overwrites;
     struct undo_report report;
     struct progress progress;
 };
+
+static inline uint64_t undo_name_id(struct span name)
+{
+    return hash_xxh3(name) | 1;
+}
 
 /* Begins a new pass of u->vacancy. */
 void undo_renew_vacancy(struct undo *u);

@@ -177,17 +177,17 @@ static const struct {
                       "AAAAAAAAAAAAAAAAAAAAAAAAAAA%3D\nHost:b.s3-x.example.:80\nx-amz-b:1"),
     TEXT("s3_header", "/b\nAuthorization:AWS K:AAAAAAAAAAAAAAAAAAAAAAAAAAA=\n"
                       "Date:Sun, 06 Nov 1994 08:49:37 GMT"),
-#define FIELD(name, value) "--x\r\nContent-Disposition: form-data; name=" name \
-    "\r\n\r\n" value "\r\n"
-#define FORM(fields) "\0multipart/form-data; boundary=\"x\"\n" fields \
-    FIELD("file; filename=\"a/b\"", "data\r\n-") "--x--\r\n"
-    TEXT("s3_form", FORM(FIELD("key", "up/${filename}") FIELD("AWSAccessKeyId", "K")
-                         FIELD("policy", "e30=")
-                         FIELD("signature", "AAAAAAAAAAAAAAAAAAAAAAAAAAA="))),
-    TEXT("s3_form", FORM(FIELD("x-amz-algorithm", "AWS4-HMAC-SHA256") FIELD("policy", "e3\r\n0=")
-                         FIELD("x-amz-credential", "K/20130524/r/s3/aws4_request")
-                         FIELD("x-amz-date", "20130524T000000Z")
-                         FIELD("x-amz-signature", HEX_256))),
+#define FIELD(name, value)                                                                         \
+    "--x\r\nContent-Disposition: form-data; name=" name "\r\n\r\n" value "\r\n"
+#define FORM(fields)                                                                               \
+    "\0multipart/form-data; boundary=\"x\"\n" fields FIELD("file; filename=\"a/b\"",               \
+                                                           "data\r\n-") "--x--\r\n"
+    TEXT("s3_form", FORM(FIELD("key", "up/${filename}") FIELD("AWSAccessKeyId", "K") FIELD(
+                        "policy", "e30=") FIELD("signature", "AAAAAAAAAAAAAAAAAAAAAAAAAAA="))),
+    TEXT("s3_form",
+         FORM(FIELD("x-amz-algorithm", "AWS4-HMAC-SHA256") FIELD("policy", "e3\r\n0=")
+                  FIELD("x-amz-credential", "K/20130524/r/s3/aws4_request")
+                      FIELD("x-amz-date", "20130524T000000Z") FIELD("x-amz-signature", HEX_256))),
     TEXT("s3_form", "\1{\"expiration\":\"2030-01-01T00:00:00.0Z\",\"conditions\":["
                     "{\"bucket\":\"b\"},[\"eq\",\"$key\",\"up/a\"],"
                     "[\"starts-with\",\"$content-type\",\"a/\"],"
@@ -231,6 +231,9 @@ static const struct {
     TEXT("command_line", "\0-id\0a\0--s3=h:1\0--public\0p/\0-t=9\0--store\0redis://u@h:1/0"),
     TEXT("command_line", "\0-id\0a\0--store\0redis+unix://u@/run/s?db=1"),
     TEXT("command_line", "\0--salvage\0d\0--id=a\0--cache-size=1G\0--upgrade"),
+    TEXT("undo_time", "2027-01-09T17:02:11.123456Z"),
+    TEXT("undo_time", "2027-01-09 17:02"),
+    TEXT("undo_time", "90m"),
     TEXT("command_line", "\1--json\0watch\0-0\0--settle=1\0p/"),
     TEXT("command_line", "\1--config\0c\0token\0create\0t\0--role\0admin"),
     TEXT("visit", ".//d/../x.c\0# types\ntext/x-c\tc h\n"),

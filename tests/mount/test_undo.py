@@ -156,6 +156,12 @@ def test_names_that_are_in_use_stay_and_can_be_restored_elsewhere(cluster, mount
     soon(lambda: set(contents(mount.path / "back/d").values()), {b"old\n"})
 
 
+def test_of_a_file_and_a_directory_of_one_name_the_later_comes_back(cluster, mount):
+    shell("mkdir d; cd d; mkdir b; touch a b/f; rm -r a b; mkdir a; touch a/f b; rm -r a b", mount.path)
+    assert failures(cluster, "d") == {"d/a": "clash", "d/b/": "clash", "d/b/f": "clash"}
+    assert keys_of(cluster, "d") == ["d/", "d/a/", "d/a/f", "d/b"]
+
+
 def test_a_committed_journal_stays_deleted(cluster, mount):
     (mount.path / "app").mkdir()
     database = sqlite3.connect(mount.path / "app/db", isolation_level=None)
@@ -294,5 +300,7 @@ class TestWithTokens:
         shell("rm team/own team/link", mount.path)
         refusal(cluster, reader, "undo", "team", code=4)
         refusal(cluster, team, "undo", "other", code=4)
-        assert failures(cluster, team, "team") == {"team/early": "missing", "team/link": "denied"}
+        [found] = run(cluster, team, "deletions", "--path=team/")["runs"]
+        since = found["time"][:-4] + "Z"
+        assert failures(cluster, team, "team", "--since", since) == {"team/early": "missing", "team/link": "denied"}
         assert keys_of(cluster, "team") == ["team/", "team/own"]

@@ -165,6 +165,11 @@ enum keeping retention_decide(struct retention *t, struct span name, uint64_t ti
     return mode == TRASH_ON && size <= t->size_max ? KEEP_CONTENTS : KEEP_AUTHOR;
 }
 
+uint64_t retention_room(struct retention *t)
+{
+    return t->mode == TRASH_ON ? t->size_max : 0;
+}
+
 uint64_t retention_horizon_us(struct retention *t)
 {
     return t->horizon_us;

@@ -33,6 +33,8 @@ void retention_close(struct retention *t); /* accepts NULL */
 /* Returns what to keep of a removal of this user's key, whose contents have so many bytes. */
 enum keeping retention_decide(struct retention *t, struct span name, uint64_t time_us,
                               uint64_t size);
+/* Returns the largest size of which that would keep the contents, unless they are excluded. */
+uint64_t retention_room(struct retention *t);
 /* True if such an entry is erased, or is to be: it is neither stored, copied nor shown. */
 bool retention_is_dead(struct retention *t, struct span name, uint64_t time_us);
 /* Returns the time before which all entries are dead; 0: the cluster has no trash yet. */

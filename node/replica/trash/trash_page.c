@@ -245,17 +245,6 @@ static int walk(struct walk *w)
     return err < 0 ? err : page->rows.err;
 }
 
-static uint64_t find_room(struct retention *t)
-{
-    uint64_t size = 0;
-
-    while (size < VALUE_SIZE_LIMIT &&
-           retention_decide(t, (struct span){0}, stamp_time_us(STAMP_MAX), 2 * size + 1) ==
-               KEEP_CONTENTS)
-        size = 2 * size + 1;
-    return size;
-}
-
 int trash_page_make(const struct trash_page_args *a, struct trash_page *out)
 {
     struct span prefix = a->request->key;
@@ -265,7 +254,7 @@ int trash_page_make(const struct trash_page_args *a, struct trash_page *out)
     w.is_exact = prefix.len > 0 && prefix.data[prefix.len - 1] == 0;
     w.names_prefix.len -= w.is_exact;
     out->begins_us = retention_horizon_us(a->retention);
-    out->room = find_room(a->retention);
+    out->room = retention_room(a->retention);
     w.since_us = max_u64(a->scope != NULL ? scope_trash_begins_us(a->scope) : 0, out->begins_us);
     if (out->begins_us != 0)
         out->begins_us = w.since_us;
