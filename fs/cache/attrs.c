@@ -243,6 +243,8 @@ enum freshness inode_recall(struct inode_table *t, struct inode *in, unsigned wa
 
     table_lock(t);
     *out = a->found;
+    if (a->until_us <= t->listed_ended_us)
+        a->valid &= ~(unsigned)VALID_LISTED;
     once = thread != 0 && thread == a->thread ? a->valid & wanted & ~(unsigned)VALID_CACHED : 0;
     a->valid &= ~once;
     if (((wanted & VALID_CACHED) && attrs_are_cached_locked(t, in)) ||
@@ -276,6 +278,14 @@ void inode_end_listed(struct inode_table *t, uint64_t id)
     in = table_get_locked(t, id);
     if (in != NULL)
         in->attrs.valid &= ~(unsigned)VALID_LISTED;
+    table_unlock(t);
+}
+
+void inode_end_all_listed(struct inode_table *t, uint64_t until_us)
+{
+    table_lock(t);
+    if (t->listed_ended_us < until_us)
+        t->listed_ended_us = until_us;
     table_unlock(t);
 }
 

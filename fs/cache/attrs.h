@@ -83,6 +83,8 @@ void inode_vouch(struct inode_table *t, struct inode *in, enum attrs_validity us
 void inode_invalidate(struct inode_table *t, struct inode *in, unsigned validities);
 /* Ends VALID_LISTED, if the inode still exists. Unlike inode_get(), this is no use of it. */
 void inode_end_listed(struct inode_table *t, uint64_t id);
+/* Ends each VALID_LISTED that lasts no longer than this, also if it is given later. */
+void inode_end_all_listed(struct inode_table *t, uint64_t until_us);
 
 /*
  * True if a directory with a number is known to be at its key, and not moving: by the feed, or

@@ -1,4 +1,5 @@
 """Without a change feed, a mount asks the nodes about its open files, and drops only pages that are outdated."""
+import fcntl
 import mmap
 import os
 import shutil
@@ -123,3 +124,14 @@ def test_a_name_that_an_open_listing_shows_can_be_created_after_its_deletion(clu
         assert next(listing).name == "f"
         cluster.http("DELETE", "/kv/d/f")
         create(mount.path / "d/f")
+
+
+def test_a_lock_ends_the_attributes_that_came_with_an_open_listing(cluster, mount, stack):
+    for name in "f", "lock":
+        cluster.http("PUT", f"/kv/d/{name}", b"old")
+    lock = opened(stack, mount.path / "d/lock", "rb")
+    with os.scandir(mount.path / "d") as listing:
+        assert next(listing).name == "f"
+        cluster.http("PUT", "/kv/d/f", b"newer")
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        assert (mount.path / "d/f").stat().st_size == len(b"newer")
