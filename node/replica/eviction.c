@@ -219,6 +219,11 @@ uint64_t eviction_n_entries(struct eviction *e)
     return figures_of(e).total.n;
 }
 
+uint64_t eviction_tree_len(struct eviction *e)
+{
+    return figures_of(e).total.tree_len;
+}
+
 bool eviction_may_have_entries(struct eviction *e)
 {
     struct figures f = figures_of(e);

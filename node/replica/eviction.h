@@ -49,6 +49,7 @@ uint64_t eviction_gain(struct eviction *e);
 /* Moves that from the store's bytes to its free room. */
 void eviction_count_as_free(struct eviction *e, struct store_stats *stats);
 uint64_t eviction_n_entries(struct eviction *e); /* an estimate */
+uint64_t eviction_tree_len(struct eviction *e);  /* likewise: of their trees, shared or not */
 bool eviction_may_have_entries(struct eviction *e);
 
 #endif

@@ -7,6 +7,7 @@
 #include "node/replica/replica_impl.h"
 #include "node/replica/scan.h"
 #include "node/replica/stored_tree.h"
+#include "node/replica/trash/ages.h"
 
 #define SURVEY_STEP 512u /* records or index blocks */
 
@@ -134,6 +135,8 @@ static int visit_records(struct store *s, struct store_iter *it, struct space_su
     else
         err = scan_seek_above(s, it, buf_span(&t->pos));
     for (unsigned n = 0; err == 0 && n < SURVEY_STEP; n++) {
+        if (s->ops->iter_valid(it) && key_class_of(s->ops->iter_key(it)) == KEY_TRASH)
+            s->ops->iter_seek(it, TRASH_KEYS_END); /* it counts as free */
         if (t->phase == SPACE_OF_LIVE && is_at_snapshot(s, it))
             s->ops->iter_seek(it, span_str("\1")); /* no internal key behind them has a file */
         if (!is_in_phase(s, it, t))
