@@ -44,12 +44,14 @@ int policy_change_check(const struct policy_change *change, const struct survey 
 
     if (survey_select(s, is_too_old, &names) > 0)
         return err_set(err, -EPROTONOSUPPORT,
-                       "the release of these nodes has no trash; upgrade them first: %s", names.msg);
+                       "the release of these nodes has no trash; upgrade them first: %s",
+                       names.msg);
     if (newest != NULL && newest->mode != TRASH_UNDECIDED)
         return 0;
     if (change->kind != CHANGE_KEEP && change->kind != CHANGE_OFF)
         return err_set(err, -EINVAL,
-                       "there is no trash yet; first run 'kvctl trash keep 1d' or 'kvctl trash off'");
+                       "there is no trash yet; first run 'kvctl trash keep 1d' or "
+                       "'kvctl trash off'");
     if (survey_select(s, is_silent, &names) > 0)
         return err_set(err, -EHOSTDOWN,
                        "all nodes must be upgraded first, and these do not respond: %s", names.msg);
@@ -78,8 +80,9 @@ static int change_rules(struct edit *e, const struct trash_policy *p, struct buf
     buf_fini(&pruned);
     if (change->kind == CHANGE_INCLUDE &&
         trash_rules_until_us(buf_span(out), change->path) == TRASH_FOR_EVER)
-        return err_set(&e->refusal, -EINVAL, "a directory above %.*s is excluded; see 'kvctl trash'",
-                       (int)shown.len, shown.data);
+        return err_set(&e->refusal, -EINVAL,
+                       "a directory above %.*s is excluded; see 'kvctl trash'", (int)shown.len,
+                       shown.data);
     if (change->kind == CHANGE_INCLUDE && !was_excluded)
         return err_set(&e->refusal, -ENOENT, "%.*s is not excluded; see 'kvctl trash'",
                        (int)shown.len, shown.data);
@@ -218,8 +221,8 @@ int policy_change_make(struct ctl *ctl, const struct policy_change *change, stru
                      .now_us = max_u64(time.latest_us, time.now_us) + time.latest_error_us +
                                CLOCK_MARGIN_US};
     bool is_dated = change->kind >= CHANGE_INCLUDE || e.nodes.newest->mode == TRASH_UNDECIDED;
-    struct waiting w = {ctl, s, .awaits_passes =
-                                    change->kind == CHANGE_EMPTY || change->kind == CHANGE_EXCLUDE};
+    struct waiting w = {
+        ctl, s, .awaits_passes = change->kind == CHANGE_EMPTY || change->kind == CHANGE_EXCLUDE};
     struct err away = {0};
     int rc = store_change(ctl, &e, err);
 

@@ -11,7 +11,8 @@ struct policy_change {
 };
 
 /* Refuses a change that the surveyed nodes do not allow. 0 or -errno. */
-int policy_change_check(const struct policy_change *change, const struct survey *s, struct err *err);
+int policy_change_check(const struct policy_change *change, const struct survey *s,
+                        struct err *err);
 /*
  * Makes a checked change, after ctl_connect(). Returns when the nodes that are up apply it and have
  * erased what it has asked for, and then replaces the survey. Blocks. 0 or -errno.

@@ -9,7 +9,6 @@
 #include "ctl/status/trash_summary.h"
 
 #define MANUAL "../guide/trash.md"
-#define OPTION_YES {.name = "yes", .help = "Do not ask for confirmation."}
 
 static int show(struct ctl *ctl, struct survey *s)
 {
@@ -151,7 +150,7 @@ const struct command trash_exclude_command = {
     .manual = MANUAL "#excluding-and-emptying",
     .n_operands_min = 1,
     .n_operands_max = 1,
-    .options = {OPTION_YES},
+    .options = {{.name = "yes", .help = "Do not ask for confirmation."}},
     .run = run_exclude,
 };
 
@@ -185,6 +184,6 @@ const struct command trash_empty_command = {
     .example = "team/secrets.env",
     .manual = MANUAL "#excluding-and-emptying",
     .n_operands_max = 1,
-    .options = {OPTION_YES},
+    .options = {{.name = "yes", .help = "Do not ask for confirmation."}},
     .run = run_empty,
 };

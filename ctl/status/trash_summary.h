@@ -1,4 +1,4 @@
-/* trash_summary.h - combines what the nodes say about the trash, as text and as JSON. No requests. */
+/* trash_summary.h - combines what the nodes say about the trash, as text and as JSON. */
 #ifndef KVFS_CTL_STATUS_TRASH_SUMMARY_H
 #define KVFS_CTL_STATUS_TRASH_SUMMARY_H
 

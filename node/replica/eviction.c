@@ -25,26 +25,26 @@
 #define FREE_PART 10U /* of the disk is kept free, up to ... */
 #define FREE_LEN_MAX (UINT64_C(64) << 30)
 #define MEMORY_PART 10U
-#define MEMORY_KEY_LEN 512U          /* what Redis takes for a key, beyond its bytes */
-#define ENTRIES_MAX 1000000U         /* unless there are more other records */
-#define TRIFLE_LEN (256U << 10)      /* of records and small values: no write waits for less */
-#define MARGIN_MAX (32U << 20)       /* beyond a write's own bytes, for the writes beside it */
-#define CREDIT_MIN (64U << 10)       /* bytes that are admitted between two looks at the room */
+#define MEMORY_KEY_LEN 512U     /* what Redis takes for a key, beyond its bytes */
+#define ENTRIES_MAX 1000000U    /* unless there are more other records */
+#define TRIFLE_LEN (256U << 10) /* of records and small values: no write waits for less */
+#define MARGIN_MAX (32U << 20)  /* beyond a write's own bytes, for the writes beside it */
+#define CREDIT_MIN (64U << 10)  /* bytes that are admitted between two looks at the room */
 #define CREDIT_MAX (16U << 20)
-#define COMPACT_LEN (64U << 20)      /* bounds a compaction, for which writes may wait */
-#define COMPACT_PART 16U             /* of that must be erased */
+#define COMPACT_LEN (64U << 20) /* bounds a compaction, for which writes may wait */
+#define COMPACT_PART 16U        /* of that must be erased */
 /* Erasing takes room itself, in the store's log and in tables that are not yet written out. */
 #define TOLL_PART 32U
 #define TOLL_LEN_MIN (2U << 20)
 #define TOLL_LEN_MAX (256U << 20)
-#define FLUSH_LEN (4U << 20)         /* of new small values: worth writing out for a client */
-#define WAIT_US 1000000U             /* of a write; clients allow for as much collection */
+#define FLUSH_LEN (4U << 20) /* of new small values: worth writing out for a client */
+#define WAIT_US 1000000U     /* of a write; clients allow for as much collection */
 #define CATCH_UP_US 400000U
 #define TICK_US 1000000U
 #define URGENT_TICK_US 50000U
-#define SETTLE_US 120000000U         /* the store's tables follow a change within this time */
-#define STEP_REST 4U                 /* a step is followed by a pause of so many times its length */
-#define WALK_REST 32U                /* likewise for a whole sweep or appraisal */
+#define SETTLE_US 120000000U /* the store's tables follow a change within this time */
+#define STEP_REST 4U         /* a step is followed by a pause of so many times its length */
+#define WALK_REST 32U        /* likewise for a whole sweep or appraisal */
 
 /* These only grow. */
 struct flows {
@@ -429,8 +429,8 @@ static bool shorten(struct eviction *e, const struct figures *f, const struct ne
     const struct sweep *last = &e->sweep;
     uint64_t horizon_us = ages_choose_horizon(&last->ages, need->excess);
     uint64_t now_us = replica_now_us(e->r), time_us = cluster_time_us(e);
-    bool may_tell_more = f->mark.flows.arrived.n != last->flows.arrived.n ||
-                         last->ages.n_postdated > 0;
+    bool may_tell_more =
+        f->mark.flows.arrived.n != last->flows.arrived.n || last->ages.n_postdated > 0;
 
     if (!need->is_urgent && now_us < e->sweep_us) /* the store's figures may lag, too */
         return false;
@@ -458,8 +458,8 @@ static bool collect(struct eviction *e, const struct figures *f, const struct ne
 
     if (p->len == 0)
         return false;
-    if (f->pending_len == 0 || (is_asked ? collector_has_served(c, p->collection)
-                                         : !has_leases && !need->is_short)) {
+    if (f->pending_len == 0 ||
+        (is_asked ? collector_has_served(c, p->collection) : !has_leases && !need->is_short)) {
         pthread_mutex_lock(&e->lock);
         *p = (struct pending){0};
         pthread_mutex_unlock(&e->lock);

@@ -1,4 +1,4 @@
-/* test_eviction.c - what a replica on a small disk promises for its trash, and erases for a write. */
+/* test_eviction.c - what a replica on a small disk promises for its trash, and what it erases. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

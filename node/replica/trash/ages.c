@@ -24,9 +24,9 @@ struct bulk bulk_plus(struct bulk a, struct bulk b)
 
 struct bulk bulk_minus(struct bulk a, struct bulk b)
 {
-    return (struct bulk){a.n - min_u64(a.n, b.n), a.record_len - min_u64(a.record_len, b.record_len),
-                         a.flat_len - min_u64(a.flat_len, b.flat_len),
-                         a.tree_len - min_u64(a.tree_len, b.tree_len)};
+    return (struct bulk){
+        a.n - min_u64(a.n, b.n), a.record_len - min_u64(a.record_len, b.record_len),
+        a.flat_len - min_u64(a.flat_len, b.flat_len), a.tree_len - min_u64(a.tree_len, b.tree_len)};
 }
 
 static uint64_t bucket_of(uint64_t age_us)

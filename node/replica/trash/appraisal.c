@@ -31,9 +31,9 @@ struct appraisal {
     struct buf unread;  /* references of index blocks */
     struct id_map read; /* the index blocks of other keys, 64 to a slot */
 
-    uint64_t threshold;          /* of a hash, up to which a block is drawn */
-    uint64_t n_blocks, n_drawn;  /* with repetitions, which free nothing more */
-    struct id_map sole;          /* the drawn blocks that no other key is known to have */
+    uint64_t threshold;         /* of a hash, up to which a block is drawn */
+    uint64_t n_blocks, n_drawn; /* with repetitions, which free nothing more */
+    struct id_map sole;         /* the drawn blocks that no other key is known to have */
     unsigned n_sample, n_read;
     uint64_t sum, sum_of_squares; /* of the lengths read */
     struct block_ref sample[SAMPLE_MAX];
