@@ -20,7 +20,7 @@ static const struct {
     [OBSTACLE_MISSING] = {"missing", "the trash lacks it: it is too old, excluded or emptied, or "
                                      "only on a node that is down"},
     [OBSTACLE_REPEATED] = {"repeated", "one program kept removing it, and the trash skipped its "
-                                       "last versions"},
+                                       "last versions; .kvfs/trash may have an earlier one"},
     [OBSTACLE_UNPROVEN] = {"unproven", "the trash cannot prove that its entry is the version that "
                                        "was destroyed"},
     [OBSTACLE_UNSTATED] = {"unstated", "a client of 0.11.0 has removed it, so nothing was kept"},
@@ -62,7 +62,8 @@ int undo_report_add(struct undo_report *r, const struct name_pair *p)
 int undo_report_fail(struct undo_report *r, struct span name, enum obstacle obstacle)
 {
     r->n_failed++;
-    r->n_by_obstacle[obstacle]++;
+    if (r->n_by_obstacle[obstacle]++ == 0 && buf_set(&r->first_failed[obstacle], name) < 0)
+        return -ENOMEM;
     return tree_plan_add(&r->failures, &(struct name_pair){DIFF_BLOCKED, name, .tag = obstacle},
                          (struct usage){0}, 0);
 }
@@ -71,6 +72,8 @@ void undo_report_fini(struct undo_report *r)
 {
     summary_fini(&r->summary);
     buf_fini(&r->moves);
+    for (enum obstacle o = OBSTACLE_NONE; o < N_OBSTACLES; o++)
+        buf_fini(&r->first_failed[o]);
     tree_plan_fini(&r->failures);
 }
 
@@ -166,6 +169,17 @@ static void print_unselected(const struct undo_report *r, const struct choice *c
     buf_fini(&what);
 }
 
+static void print_obstacle(const struct undo_report *r, enum obstacle o)
+{
+    struct span first = buf_span(&r->first_failed[o]);
+
+    if (r->n_by_obstacle[o] == 1)
+        output_line("Cannot bring back '%.*s': %s.", (int)first.len, first.data, reasons[o].text);
+    else
+        output_line("Cannot bring back %" PRIu64 " keys, such as '%.*s': %s.", r->n_by_obstacle[o],
+                    (int)first.len, first.data, reasons[o].text);
+}
+
 void undo_print_plan(const struct undo_report *r, const struct choice *c)
 {
     const uint64_t *counts = r->summary.counts;
@@ -193,8 +207,7 @@ void undo_print_plan(const struct undo_report *r, const struct choice *c)
     print_unselected(r, c);
     for (enum obstacle o = OBSTACLE_BARE; o < N_OBSTACLES && summary_changes(&r->summary) > 0; o++)
         if (r->n_by_obstacle[o] > 0)
-            output_line("Cannot bring back %" PRIu64 " key%s: %s.", r->n_by_obstacle[o],
-                        plural(r->n_by_obstacle[o]), reasons[o].text);
+            print_obstacle(r, o);
 }
 
 static int print_failure(void *ctx, const struct step *s)

@@ -19,6 +19,7 @@ struct undo_report {
     struct buf moves;        /* the first of those: both names, each as by buf_bytes16() */
     uint64_t n_with_earlier; /* names of which the runs have destroyed several versions */
     uint64_t n_failed, n_by_obstacle[N_OBSTACLES];
+    struct buf first_failed[N_OBSTACLES];
     struct tree_plan failures;
 };
 
