@@ -9,6 +9,17 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Only --program selects the removals of these. */
+#define UNDO_PROGRAM "kvctl undo"
+#define REDO_PROGRAM "kvctl redo"
+
+const char *choice_own_program(const struct choice *c)
+{
+    const char *selected = c->filter.program;
+
+    return selected != NULL && strcmp(selected, UNDO_PROGRAM) == 0 ? REDO_PROGRAM : UNDO_PROGRAM;
+}
+
 static bool is_in_reach(const struct choice *c, uint64_t time_us)
 {
     return time_us >= c->reach->begins_us;
@@ -30,11 +41,13 @@ static bool is_anonymous(const struct trash_event *e)
 /* The end of an internal home belongs to the removal of its last name. */
 static bool is_candidate(const struct choice *c, const struct trash_event *e)
 {
+    const char *program = e->removal.who.program;
     enum removal_kind kind = e->removal.kind;
 
     return is_in_time(c, e->time_us) &&
            (e->group == 0 || kind == REMOVAL_OVERWRITTEN || kind == REMOVAL_NONE) &&
-           (c->filter.program != NULL || strcmp(e->removal.who.program, UNDO_PROGRAM) != 0);
+           (c->filter.program != NULL ||
+            (strcmp(program, UNDO_PROGRAM) != 0 && strcmp(program, REDO_PROGRAM) != 0));
 }
 
 bool choice_has_kind(const struct choice *c, enum removal_kind kind)

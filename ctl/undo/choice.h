@@ -10,9 +10,6 @@
 
 #include "ctl/undo/filter.h"
 
-/* The program that undo's own removals name. Only --program selects them. */
-#define UNDO_PROGRAM "kvctl undo"
-
 /* The caller sets the first two, and zeroes the others. */
 struct choice {
     struct filter filter;
@@ -38,6 +35,8 @@ bool choice_is_ambiguous(const struct choice *c);
 void choice_keep_only(struct choice *c, size_t index);
 bool choice_has_kind(const struct choice *c, enum removal_kind kind);
 enum match choice_match(const struct choice *c, const struct trash_event *e);
+/* Returns the program that this undo's removals name. A repeated command does not select those. */
+const char *choice_own_program(const struct choice *c);
 void choice_fini(struct choice *c);
 
 #endif

@@ -157,6 +157,7 @@ static int add_parent(void *planner, const struct parent *dir)
 static int add_step(struct planner *p, struct span name, struct name_pair pair)
 {
     struct undo *u = p->u;
+    int64_t n_before = tree_writer_usage_after(u->writer).bytes;
     int rc;
 
     pair.name = target_of(p, name);
@@ -165,7 +166,11 @@ static int add_step(struct planner *p, struct span name, struct name_pair pair)
         return (rc = fail(p, name, undo_obstacle_of(pair.difference))) < 0 ? rc : 1;
     if (rc == 0)
         rc = undo_report_add(&u->report, &pair);
-    return rc < 0 ? rc : tree_writer_plan(u->writer, &pair);
+    if (rc == 0)
+        rc = tree_writer_plan(u->writer, &pair);
+    if (pair.difference != DIFF_NONE)
+        u->report.n_bytes += (uint64_t)(tree_writer_usage_after(u->writer).bytes - n_before);
+    return rc;
 }
 
 static int add_unchanged(struct planner *p, const struct wish *w)

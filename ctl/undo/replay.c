@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 
+#include "common/base/minmax.h"
 #include "common/base/private_errors.h"
 #include "common/base/text.h"
 #include "common/proto/attrs/marker.h"
@@ -41,7 +42,7 @@ static int withdraw(struct replay *r, const struct key_change *c, enum obstacle 
         return 0;
     report->summary.counts[c->kind == CHANGE_CREATE ? DIFF_MISSING : DIFF_CHANGED]--;
     report->summary.counts[DIFF_NONE] += obstacle == OBSTACLE_NONE;
-    report->n_bytes -= c->n_bytes;
+    report->n_bytes -= min_u64(c->n_bytes, report->n_bytes);
     report->n_moved_back -= c->former_name.len > 0;
     return obstacle != OBSTACLE_NONE
                ? undo_report_fail(report, text_from(c->key, r->u->into.len), obstacle)
@@ -106,6 +107,7 @@ static struct key_change change_of(struct replay *r, const struct step *s)
 {
     const struct name_pair *p = &s->pair;
     bool creates = p->difference == DIFF_MISSING;
+    struct usage added = creates ? s->growth : usage_of(p->name, &p->saved->rec.rec);
 
     return (struct key_change){creates        ? CHANGE_CREATE
                                : p->same_file ? CHANGE_OVERWRITE
@@ -119,7 +121,7 @@ static struct key_change change_of(struct replay *r, const struct step *s)
                                .on_end = on_end,
                                .ctx = r,
                                .tag = p->tag,
-                               .n_bytes = p->saved->rec.rec.size};
+                               .n_bytes = (uint64_t)added.bytes};
 }
 
 /* A directory may get only some of its entries back, so its old mtime would mislead. */

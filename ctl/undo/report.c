@@ -50,8 +50,6 @@ static const struct {
 
 int undo_report_add(struct undo_report *r, const struct name_pair *p)
 {
-    if (p->difference != DIFF_NONE)
-        r->n_bytes += p->saved->rec.rec.size;
     if (p->former_name.len > 0 && (r->n_moved_back++ < N_MOVES_SHOWN || r->summary.lists_all)) {
         buf_bytes16(&r->moves, p->name);
         buf_bytes16(&r->moves, p->former_name);

@@ -161,7 +161,7 @@ static int carry_out(struct undo *u)
 {
     int rc;
 
-    tree_writer_sign(u->writer, UNDO_PROGRAM, false);
+    tree_writer_sign(u->writer, choice_own_program(&u->choice), false);
     stop_on_signals();
     u->progress = (struct progress){.total = summary_changes(&u->report.summary)};
     progress_start(&u->progress);
@@ -172,6 +172,7 @@ static int carry_out(struct undo *u)
                         u->progress.n_keys > 0 ? "only some keys were restored; run it again"
                                                : "nothing was restored");
     u->progress.n_keys = summary_changes(&u->report.summary);
+    u->progress.n_bytes = u->report.n_bytes;
     return 0;
 }
 

@@ -1,4 +1,4 @@
-/* fuzz_undo_time.c - the times of kvctl undo. Each is refused with a reason, or is a short period. */
+/* fuzz_undo_time.c - the times of kvctl undo. Each is refused, or is a short period. */
 #include <stdlib.h>
 #include <string.h>
 

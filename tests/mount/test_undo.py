@@ -270,14 +270,16 @@ def test_overwrites_and_renames_are_undone_through_links(no_quiet_time, cluster,
     assert state(make_mount().path / "top") == before
 
 
-def test_an_undo_can_be_undone_and_spares_what_was_written_after_its_plan(cluster, mount):
+def test_an_undo_can_be_undone_and_loses_no_contents(cluster, mount):
     shell("echo 1 >f; echo 2 >f", mount.path)
     with asking(cluster, "undo", "f") as process:
         shell("echo 3 >>f", mount.path)
     assert (process.returncode, stored(cluster, "f")) == (5, {"": b"2\n3\n"})
     undo(cluster, "f")
     assert stored(cluster, "f") == {"": b"1\n"}
-    undo(cluster, "f", "--program", "kvctl undo")
+    assert [undo(cluster, "f", "--program", "kvctl undo")["replaced"] for _ in range(2)] == [1, 0]
+    kvctl(cluster, "trash", "off")
+    assert failures(cluster, "f") == {"f": "would_lose"}
     assert stored(cluster, "f") == {"": b"2\n3\n"}
 
 
