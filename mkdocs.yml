@@ -73,6 +73,7 @@ nav:
       - internals/registers.md
       - internals/transfers.md
       - internals/names.md
+      - internals/trash.md
       - internals/repair.md
       - internals/membership.md
       - internals/writes.md
