@@ -20,6 +20,11 @@ static struct record tombstone_of(const struct dangling *d, const struct record 
     return record_tombstone(&r);
 }
 
+uint64_t dangling_stamp(const struct dangling *d)
+{
+    return stamp_make((uint64_t)d->deleted_ns / 1000, d->alias.id);
+}
+
 int dangling_hide(const struct dangling *d, struct record_copy *alias)
 {
     struct buf notes = {0};
@@ -42,7 +47,7 @@ static int remove_edit(void *ctx, const struct record *cur, struct value cur_val
     if (!claims && !record_is_alias_of(cur, &d->alias))
         return LINKS_CHANGED;
     next->by = d->by;
-    next->removes.stamp = claims ? last.stamp : 0;
+    next->removes.stamp = claims ? last.stamp : dangling_stamp(d);
     next->rec = claims ? *cur : tombstone_of(d, cur, next->notes);
     return next->notes->err;
 }

@@ -82,6 +82,8 @@ struct op *home_reclaim(struct op *parent, op_done_fn *done, void *arg);
 
 /* --- alias.c ---------------------------------------------------------------------------------- */
 
+/* Returns the stamp of its removal. It has the date of the unlink, not of the tombstone. */
+uint64_t dangling_stamp(const struct dangling *d);
 /* Turns a copy of the alias into the tombstone that it stands for. 0 or -ENOMEM. */
 int dangling_hide(const struct dangling *d, struct record_copy *alias);
 /* Stores that tombstone; LINKS_CHANGED if the alias is gone. *d is borrowed until done(). */

@@ -102,6 +102,7 @@ static int draft_unlink(struct chase *ch, const struct record *cur, struct draft
     buf_clear(&ch->ids);
     *next = write_draft_of(next->key, cur, next->notes);
     next->by = ch->link.by;
+    next->removes.stamp = dangling_stamp(&ch->link);
     next->same_value = true;
     next->rec.ctime_ns = ctime_next_in_cluster(cur->ctime_ns, ch->link.deleted_ns);
     return record_relink(&next->rec, (struct relink){.dropped = ch->link.alias.id}, &ch->ids);
