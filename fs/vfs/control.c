@@ -56,6 +56,7 @@ static const char *const fixed_names[N_FIXED] = {
 };
 #define REPLICAS "replicas"
 #define SNAPSHOTS "snapshots"
+#define TRASH "trash"
 #define REPLICAS_ID (ID_BIT | INODE_ROOT)
 #define N_WISHES 64u
 #define WISH_US 1000000u
@@ -354,8 +355,9 @@ int control_lookup(struct control *c, struct caller *who, uint64_t parent, const
 {
     if (control_is_name(parent, name))
         return entry_of(c, ID_BIT | FIXED_BIT | FIXED_TOP, out);
-    if (parent == (ID_BIT | FIXED_BIT | FIXED_TOP))
-        return lookup_fixed(c, name, out);
+    if (control_is_top(parent))
+        return strcmp(name, TRASH) == 0 ? snapfs_lookup_trash(c->snapshots, who, out)
+                                        : lookup_fixed(c, name, out);
     if (snapfs_has(parent))
         return snapfs_lookup(c->snapshots, who, parent, name, out);
     return parent & FIXED_BIT ? -ENOTDIR : lookup_key(c, who, parent, name, out);
@@ -427,8 +429,13 @@ int control_readdir(struct control *c, uint64_t id, uint64_t off, struct fs_dire
         out->st.st_mode = S_IFDIR;
         return control_getattr(c, id, &out->st) == 0; /* for ".." any will do */
     }
-    if (!top || i > N_FIXED + 1)
+    if (!top || i > N_FIXED + 2)
         return 0;
+    if (i == N_FIXED + 2) {
+        out->name = TRASH;
+        err = snapfs_stat_trash(c->snapshots, &out->st);
+        return err < 0 ? err : 1;
+    }
     out->name = i < N_FIXED ? fixed_names[i] : i == N_FIXED ? REPLICAS : SNAPSHOTS;
     err = lookup_fixed(c, out->name, &e);
     if (err < 0)

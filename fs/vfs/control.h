@@ -1,7 +1,7 @@
 /*
  * control.h - the directory .kvfs in the root, in which the mount reports on itself. No FUSE types;
- * 0 or -errno. Outside snapshots/, nothing here waits for the cluster except control_lookup() below
- * replicas/ and the opening of locks, and those only briefly.
+ * 0 or -errno. Outside snapshots/ and trash/, nothing here waits for the cluster except
+ * control_lookup() below replicas/ and the opening of locks, and those only briefly.
  *
  *   version       of kvfs
  *   status        JSON: nodes, ring, open and dirty files, calls under way
@@ -12,6 +12,7 @@
  *   replicas/KEY  the same as GET /replicas/KEY at a node. KEY is written as the path of its file:
  *                 names mean what they mean in the mount. The key need not exist.
  *   snapshots/    see snapfs.h, whose own functions open what is there
+ *   trash/        likewise
  *
  * Its inode ids have the highest bit set. The core never sees them, except that it refuses with
  * -EROFS to create anything in such a directory. A file's text is made when the file is opened.

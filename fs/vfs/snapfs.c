@@ -7,6 +7,7 @@
 #include "common/proto/attrs/acl.h"
 #include "fs/cache/saved_inodes.h"
 #include "fs/core/root.h"
+#include "fs/vfs/trashfs.h"
 
 int snapfs_new(struct fs *fs, struct snapfs **out)
 {
@@ -15,7 +16,9 @@ int snapfs_new(struct fs *fs, struct snapfs **out)
     struct snapfs *s = calloc(1, sizeof(*s));
 
     top.ino = attr_st_ino(CATALOG_KEY);
-    if (s == NULL || inode_table_new((struct span){0}, &top, &s->inodes) < 0) {
+    if (s == NULL || (s->trash = trashfs_new()) == NULL ||
+        inode_table_new((struct span){0}, &top, &s->inodes) < 0) {
+        trashfs_free(s != NULL ? s->trash : NULL);
         free(s);
         return -ENOMEM;
     }
@@ -48,6 +51,7 @@ void snapfs_free(struct snapfs *s)
     if (s == NULL)
         return;
     inode_table_free(s->inodes);
+    trashfs_free(s->trash);
     buf_fini(&s->root.key);
     free(s);
 }
@@ -62,6 +66,8 @@ uint64_t snapfs_st_ino(const struct snapfs *s, struct span key, const struct fou
 {
     const struct meta *m = &found->meta;
 
+    if (trashfs_has(key))
+        return trashfs_st_ino(key);
     if (!s->fs->shows_snapshot || key.len == 0)
         return m->ino != 0 ? m->ino : attr_st_ino(key);
     if (found->kind == INODE_FILE && snap_is_fingerprint(m->generation))
@@ -288,28 +294,39 @@ static int find_name(struct snapfs *s, struct caller *who, struct span prefix, c
     return err;
 }
 
-int snapfs_lookup(struct snapfs *s, struct caller *who, uint64_t parent, const char *name,
-                  struct fs_entry *out)
+static int look_up_name(struct snapfs *s, struct caller *who, struct span prefix, const char *name,
+                        struct fs_entry *out)
 {
-    struct snapfs_item dir;
     struct found found;
     struct buf key = {0};
-    int err;
+    int err = find_name(s, who, prefix, name, &key, &found);
 
-    if (parent == SNAPFS_TOP)
-        return look_up_tree(s, who, name, out);
-    err = snapfs_item(s, parent, &dir);
-    if (err == 0)
-        err = find_name(s, who, buf_span(&dir.key), name, &key, &found);
     /* A directory whose marker was erased must not open up to other users. */
     if (err == -ENOENT || (err == 0 && found.kind == INODE_DIR && !(found.facts & FOUND_MARKER))) {
-        int confirmed = snapfs_confirm(s, who, buf_span(&dir.key));
+        int confirmed = snapfs_confirm(s, who, prefix);
 
         err = confirmed < 0 ? confirmed : err;
     }
     if (err == 0)
         err = snapfs_remember(s, buf_span(&key), found, out);
     buf_fini(&key);
+    return err;
+}
+
+int snapfs_lookup(struct snapfs *s, struct caller *who, uint64_t parent, const char *name,
+                  struct fs_entry *out)
+{
+    struct snapfs_item dir;
+    struct span key;
+    int err;
+
+    if (parent == SNAPFS_TOP)
+        return look_up_tree(s, who, name, out);
+    err = snapfs_item(s, parent, &dir);
+    key = buf_span(&dir.key);
+    if (err == 0)
+        err = trashfs_has(key) ? trashfs_lookup(s, who, key, name, out)
+                               : look_up_name(s, who, key, name, out);
     buf_fini(&dir.key);
     return err;
 }
@@ -339,6 +356,11 @@ int snapfs_read_record(struct snapfs *s, struct caller *who, uint64_t id, struct
     struct snapfs_item it;
     int err = snapfs_item(s, id, &it);
 
+    if (err == 0 && trashfs_has(buf_span(&it.key))) {
+        err = trashfs_read_record(s, who, buf_span(&it.key), args, out);
+        buf_fini(&it.key);
+        return err;
+    }
     if (err == 0 && key_placed_as(buf_span(&it.key)).len == 0) {
         buf_add_str(&it.key, ROOT_KEY);
         err = it.key.err;

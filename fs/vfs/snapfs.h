@@ -6,6 +6,8 @@
  *   snapfs_dir.c    listings
  *   snapfs_file.c   contents
  *
+ * .kvfs/trash (trashfs.h) is one more such tree, with the same ids and functions.
+ *
  * Nothing in a snapshot changes, so none of the core's caches and checks apply. Its inodes have a
  * table of their own, and never meet live ones. The nodes erase a deleted snapshot key by key, so
  * "there is no more" is trusted only if the catalog lists the snapshot afterwards: else -ESTALE.
@@ -32,6 +34,10 @@ void snapfs_free(struct snapfs *s);                 /* accepts NULL */
 int snapfs_restore(struct snapfs *s);               /* as inodes_restore() */
 /* Makes SNAPFS_ROOT the tree of this snapshot, before any request. who->why explains an error. */
 int snapfs_bind_root(struct snapfs *s, struct caller *who, struct span name);
+
+/* The top of .kvfs/trash. Neither blocks. */
+int snapfs_lookup_trash(struct snapfs *s, struct caller *who, struct fs_entry *out);
+int snapfs_stat_trash(struct snapfs *s, struct stat *out);
 
 /* These do what the functions of the same names in fs.h do. */
 int snapfs_lookup(struct snapfs *s, struct caller *who, uint64_t parent, const char *name,

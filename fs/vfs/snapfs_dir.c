@@ -1,9 +1,10 @@
-/* snapfs_dir.c - lists the snapshots, or one directory of a snapshot. */
+/* snapfs_dir.c - lists the snapshots, or one directory of a snapshot or the trash. */
 #include "fs/vfs/snapfs_impl.h"
 
 #include <stdlib.h>
 
 #include "fs/core/root.h"
+#include "fs/vfs/trashfs.h"
 
 struct row {
     size_t name; /* offset in names; ends with a NUL */
@@ -42,6 +43,15 @@ static int add_row(struct snapfs_dir *d, struct row row)
     return d->names.err < 0 ? d->names.err : d->rows.err;
 }
 
+int snapfs_add_name(struct snapfs_dir *d, struct span name, uint32_t mode, uint64_t st_ino)
+{
+    struct row row = {d->names.len, st_ino,
+                      .found = {S_ISDIR(mode) ? INODE_DIR : INODE_FILE, .meta.mode = mode}};
+
+    buf_add_span(&d->names, name);
+    return add_row(d, row);
+}
+
 /* --- listing ---------------------------------------------------------------------------------- */
 
 static int list_top(struct snapfs *s, struct caller *who, struct snapfs_dir *d)
@@ -51,15 +61,15 @@ static int list_top(struct snapfs *s, struct caller *who, struct snapfs_dir *d)
     int err = cluster_read_catalog(s->fs->cluster, who->waiter, &catalog, &who->why);
 
     for (unsigned i = 0; err == 0 && i < catalog.n; i++) {
-        struct row row = {d->names.len, .found = {INODE_DIR, .meta.mode = S_IFDIR}};
+        const struct snap *snap = &catalog.snaps[i];
 
-        if (!snapfs_shows(s, &catalog.snaps[i]))
+        if (!snapfs_shows(s, snap))
             continue;
-        buf_add_span(&d->names, catalog.snaps[i].name);
         buf_clear(&prefix);
-        key_derive(&prefix, KEY_SNAPSHOT, catalog.snaps[i].number, fs_subdir(s->fs));
-        row.st_ino = attr_st_ino(buf_span(&prefix));
-        err = prefix.err < 0 ? prefix.err : add_row(d, row);
+        key_derive(&prefix, KEY_SNAPSHOT, snap->number, fs_subdir(s->fs));
+        err = prefix.err < 0
+                  ? prefix.err
+                  : snapfs_add_name(d, snap->name, S_IFDIR, attr_st_ino(buf_span(&prefix)));
     }
     buf_fini(&prefix);
     catalog_fini(&catalog);
@@ -151,6 +161,15 @@ static int list_directory(struct snapfs *s, struct caller *who, struct snapfs_di
     return snapfs_confirm(s, who, buf_span(&d->item.key));
 }
 
+static int list_trash(struct snapfs *s, struct caller *who, struct snapfs_dir *d)
+{
+    int err = trashfs_list(s, who, buf_span(&d->item.key), d);
+
+    if (err == 0)
+        merge_namesakes(d);
+    return err;
+}
+
 /* --- handles ---------------------------------------------------------------------------------- */
 
 int snapfs_opendir(struct snapfs *s, struct caller *who, uint64_t id, struct snapfs_dir **out)
@@ -162,7 +181,9 @@ int snapfs_opendir(struct snapfs *s, struct caller *who, uint64_t id, struct sna
         return -ENOMEM;
     d->snapfs = s;
     err = snapfs_item(s, id, &d->item);
-    if (err == 0)
+    if (err == 0 && trashfs_has(buf_span(&d->item.key)))
+        err = list_trash(s, who, d);
+    else if (err == 0)
         err = id == SNAPFS_TOP ? list_top(s, who, d) : list_directory(s, who, d);
     if (err < 0)
         snapfs_releasedir(d);

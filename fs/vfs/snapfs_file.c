@@ -1,4 +1,4 @@
-/* snapfs_file.c - the open files of snapshots. */
+/* snapfs_file.c - the open files of snapshots and the trash. */
 #include "fs/vfs/snapfs_impl.h"
 
 #include <fcntl.h>

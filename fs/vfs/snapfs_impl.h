@@ -16,6 +16,7 @@ struct snapfs {
     struct fs *fs;
     struct inode_table *inodes; /* by the keys as they are stored; the root is the top */
     struct snapfs_item root;    /* SNAPFS_ROOT; constant while calls are under way */
+    struct trashfs *trash;
 };
 
 /* Returns the st_ino of what was found under a stored key. */
@@ -31,6 +32,8 @@ int snapfs_key(const struct snapfs *s, struct buf *out, struct span prefix, cons
 /* Finds the file with a stored key, or with or_dir the directory that hides it. Or -ENOENT. */
 int snapfs_find(struct snapfs *s, struct caller *who, struct span key, bool or_dir,
                 struct found *out);
+/* Adds a name to a listing that is being made. The kernel has to look up its attributes. */
+int snapfs_add_name(struct snapfs_dir *d, struct span name, uint32_t mode, uint64_t st_ino);
 
 /* True if the mount shows the snapshot. */
 bool snapfs_shows(const struct snapfs *s, const struct snap *snap);

@@ -37,7 +37,7 @@ with Claims() as t, Cluster(fsync="never") as c:
     (m.path / "plain").write_text("x")
 
     with t.claim(".kvfs exists, but is not listed in the root"):
-        eq(sorted(os.listdir(k)), ["activity", "config", "locks", "metrics", "replicas", "snapshots", "status", "version"])
+        eq(sorted(os.listdir(k)), ["activity", "config", "locks", "metrics", "replicas", "snapshots", "status", "trash", "version"])
         eq(sorted(os.listdir(m.path)), ["dir", "plain"])
         for command in (("find", m.path), ("du", "-a", m.path), ("ls", "-laR", m.path), ("grep", "-r", "version", m.path)):
             r = run(*command)
@@ -109,7 +109,7 @@ with Claims() as t, Cluster(fsync="never") as c:
                         (sys.executable, "-c", "import os, sys; os.setxattr(sys.argv[1], 'user.x', b'1')", k / "status")):
             refused(*command)
         r = run("rm", "-rf", k)
-        eq((r.returncode != 0, sorted(os.listdir(k))), (True, ["activity", "config", "locks", "metrics", "replicas", "snapshots", "status", "version"]))
+        eq((r.returncode != 0, sorted(os.listdir(k))), (True, ["activity", "config", "locks", "metrics", "replicas", "snapshots", "status", "trash", "version"]))
         eq("ircular" in r.stderr, False)
         eq(os.listxattr(k / "status"), [])
 

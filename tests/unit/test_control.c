@@ -101,7 +101,7 @@ static void the_directory_lists_what_it_has(void **state)
 {
     static const char *const want[] = {".",       "..",     "version", "status",
                                        "metrics", "config", "locks", "activity",
-                                       "replicas", "snapshots"};
+                                       "replicas", "snapshots", "trash"};
     struct world *w = world_new();
     struct fs_dirent d;
     struct fs_entry e, again;

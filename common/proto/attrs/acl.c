@@ -168,6 +168,47 @@ static unsigned surely_permitted(const struct rights *r, struct grant who,
     return as_user & (is_member ? as_member : as_stranger);
 }
 
+struct rights acl_rights_of(const struct record *rec)
+{
+    struct rights r = {rec->mode & (S_ISVTX | ACCESSPERMS), rec->uid, rec->gid, {0}};
+
+    if (!xattr_find(rec->attrs, ACL_ACCESS_ATTR, &r.acl) || !acl_is_valid(r.acl))
+        r.acl = (struct span){0};
+    return r;
+}
+
+static bool is_in_group(const struct acl_user *user, uint32_t group)
+{
+    for (size_t i = 0; i < user->n_groups; i++)
+        if (user->groups[i] == group)
+            return true;
+    return false;
+}
+
+/* The grants of users precede those of groups. */
+bool acl_admits(const struct rights *r, const struct acl_user *user, unsigned wanted)
+{
+    bool admits_stranger = true;
+
+    for (size_t i = 0; i < n_grants(r); i++) {
+        struct grant g = grant_at(r, i);
+        bool grants = (g.perm & wanted) == wanted;
+
+        if (g.tag == ACL_USER && user->uid != UID_ANY && g.id == user->uid)
+            return grants;
+        if (g.tag == ACL_USER && user->uid == UID_ANY && !grants)
+            return false;
+        if (g.tag == ACL_GROUP && is_in_group(user, g.id)) {
+            if (grants)
+                return true;
+            admits_stranger = false;
+        }
+        if (g.tag == ACL_OTHER || (g.tag == ACL_GROUP && !user->has_no_other_group))
+            admits_stranger &= grants;
+    }
+    return admits_stranger;
+}
+
 bool acl_surely_admits(const struct rights *r, uint32_t uid, unsigned wanted)
 {
     return (surely_permitted(r, (struct grant){ACL_USER, 0, uid}, r) & wanted) == wanted;

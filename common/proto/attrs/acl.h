@@ -32,6 +32,19 @@ struct rights {
     uint32_t mode, uid, gid;
     struct span acl; /* a valid access ACL, or empty */
 };
+struct rights acl_rights_of(const struct record *rec); /* borrows from it */
+
+#define UID_ANY UINT32_MAX
+
+/* What is known of a user. */
+struct acl_user {
+    uint32_t uid;           /* UID_ANY: nothing, and there are no groups either */
+    const uint32_t *groups; /* borrowed */
+    size_t n_groups;
+    bool has_no_other_group;
+};
+/* True if Linux grants the bits `wanted` to every unprivileged user who fits the description. */
+bool acl_admits(const struct rights *r, const struct acl_user *user, unsigned wanted);
 /* True if the user is the owner or root, or has the bits `wanted` whatever their groups are. */
 bool acl_surely_admits(const struct rights *r, uint32_t uid, unsigned wanted);
 /* True if whoever can search the directory can search the other one. */

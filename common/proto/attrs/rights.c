@@ -17,15 +17,6 @@ struct ceiling {
 
 /* --- ceilings --------------------------------------------------------------------------------- */
 
-static struct rights rights_of(const struct record *rec)
-{
-    struct rights r = {rec->mode & (S_ISVTX | ACCESSPERMS), rec->uid, rec->gid, {0}};
-
-    if (!xattr_find(rec->attrs, ACL_ACCESS_ATTR, &r.acl) || !acl_is_valid(r.acl))
-        r.acl = (struct span){0};
-    return r;
-}
-
 static void add_ceiling(struct buf *out, struct ceiling limit)
 {
     buf_u16(out, (uint16_t)limit.first_level);
@@ -55,7 +46,7 @@ static bool next_ceiling(struct cursor *c, struct ceiling *limit)
 
 void ceilings_add_source(struct buf *ceilings, const struct record *source, bool is_target_dir)
 {
-    struct ceiling limit = {.rights = rights_of(source)};
+    struct ceiling limit = {.rights = acl_rights_of(source)};
 
     if (source->mode == 0)
         return;
@@ -70,7 +61,7 @@ void ceilings_add_dir(struct buf *ceilings, const struct record *marker, unsigne
                       unsigned last_level)
 {
     if (record_is_live(marker) && marker->mode != 0)
-        add_ceiling(ceilings, (struct ceiling){first_level, last_level, rights_of(marker)});
+        add_ceiling(ceilings, (struct ceiling){first_level, last_level, acl_rights_of(marker)});
 }
 
 bool ceilings_have_dirs(struct span ceilings)
@@ -89,7 +80,7 @@ static bool closes(const struct record *marker, const struct rights *gate)
     struct rights dir = {.mode = ACCESSPERMS};
 
     if (marker != NULL && marker->mode != 0)
-        dir = rights_of(marker);
+        dir = acl_rights_of(marker);
     return marker == NULL || acl_is_as_closed(&dir, gate);
 }
 
