@@ -16,7 +16,7 @@ LAYERS = {
                *CLIENT, "client", "lock", "keycache", "cluster", "activity", "status"],
     "node": ["store", "store/disk/wal", "store/disk", "store/redis", "replica/durable", "replica/tables",
              "replica/trash", "replica", "replica/snapshot",
-             "activity", "salvage", "repair", "upkeep", "status", "http", "page", "routes",
+             "activity", "salvage", "repair", "upkeep", "status", "http", "page", "routes/trash", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
     "ctl": ["archive", "base", "status", "watch", "write", "backup", "usage", "activity", "snapshot", "tree", "undo",

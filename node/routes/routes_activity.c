@@ -1,6 +1,6 @@
 /*
- * routes_activity.c - GET /activity, which describes this node, and /activity/overview, which
- * gathers that from all nodes for the page.
+ * routes_activity.c - GET /activity, which describes this node, and for the page
+ * /activity/overview, which gathers that from all nodes, and /activity/deletions.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -10,10 +10,13 @@
 #include "common/base/text.h"
 #include "node/replica/tables/grants.h"
 #include "node/routes/routes.h"
+#include "node/routes/trash/deletions.h"
 
 #define WATCH_S_DEFAULT 10U
 #define DELEGATIONS_LEN_MAX (1U << 20) /* of their list */
 #define OVERVIEW_TIMEOUT_MS 3000U
+#define DELETIONS_DEFAULT 50U
+#define DELETIONS_MAX 10000U
 
 /* --- /activity -------------------------------------------------------------------------------- */
 
@@ -193,4 +196,73 @@ struct task *activity_begin_overview(struct service *s, struct exchange *x, stru
         return NULL;
     o->layout = l;
     return &o->task;
+}
+
+/* --- /activity/deletions ---------------------------------------------------------------------- */
+
+enum { PARAM_PREFIX, PARAM_LIMIT, N_PARAMS };
+
+struct deletions_request {
+    struct task task;
+    struct query_param params[N_PARAMS];
+    struct deletions deletions;
+    struct run_args run;
+    struct budget_claim memory;
+};
+
+static void on_deletions(void *arg, int err, const struct err *why)
+{
+    struct deletions_request *r = arg;
+    struct buf text = {0};
+
+    if (err < 0) {
+        trash_reply_failed(r->task.x, err, "", why);
+        return;
+    }
+    deletions_json(&r->deletions, cluster_layout(r->task.service->cluster),
+                   &(struct json){.out = &text});
+    if (answer_take_room(&r->task, text.len, &r->memory))
+        (void)reply_json(r->task.x, &text);
+    else
+        buf_fini(&text);
+}
+
+static void deletions_end(struct task *t)
+{
+    struct deletions_request *r = container_of(t, struct deletions_request, task);
+
+    r->run = (struct run_args){client_walk_trash, &r->deletions.walk};
+    trash_run(t, &r->run, on_deletions, r);
+}
+
+static void deletions_free(struct task *t)
+{
+    struct deletions_request *r = container_of(t, struct deletions_request, task);
+
+    budget_release(&r->memory);
+    deletions_fini(&r->deletions);
+    query_fini(r->params, N_PARAMS);
+    free(r);
+}
+
+struct task *activity_begin_deletions(struct service *s, struct exchange *x, struct span rest)
+{
+    static const struct task_ops ops = {.end = deletions_end, .free = deletions_free};
+    struct deletions_request *r = only_get(x) ? task_new(sizeof(*r), &ops, s, x) : NULL;
+    uint32_t limit = DELETIONS_DEFAULT;
+    struct err why;
+    int err;
+
+    (void)rest;
+    if (r == NULL)
+        return NULL;
+    r->params[PARAM_PREFIX].name = "prefix";
+    r->params[PARAM_LIMIT].name = "limit";
+    err = query_parse(exchange_query(x), s->cfg->query_plus, r->params, N_PARAMS, &why);
+    if (err == 0)
+        err = query_number(&r->params[PARAM_LIMIT], DELETIONS_MAX, &limit, &why);
+    if (err < 0)
+        reply_bad_query(x, err, &why);
+    deletions_begin(&r->deletions, buf_span(&r->params[PARAM_PREFIX].value), limit);
+    return &r->task;
 }

@@ -17,6 +17,7 @@ struct kv_get {
     struct task task;
     struct buf key;
     struct snapshot_choice snapshot;
+    struct trash_choice trash;
     struct conditions cond;
     struct move_call moves;
     struct download download;
@@ -261,9 +262,23 @@ static void read_chosen(struct task *t)
     cluster_check_moves_async(t->service->cluster, &g->moves, on_moves_checked, g);
 }
 
+static void read_kept(struct task *t)
+{
+    struct kv_get *g = container_of(t, struct kv_get, task);
+    const struct kept_version *v = &g->trash.version;
+
+    g->download.args = trash_entry_read_args(buf_span(&v->entry_key), &v->rec.rec, 0);
+    download_start(&g->download);
+}
+
 static void get_end(struct task *t)
 {
-    snapshot_choice_resolve(&container_of(t, struct kv_get, task)->snapshot, t, read_chosen);
+    struct kv_get *g = container_of(t, struct kv_get, task);
+
+    if (trash_is_chosen(&g->trash))
+        trash_choice_resolve(&g->trash, t, buf_span(&g->key), read_kept);
+    else
+        snapshot_choice_resolve(&g->snapshot, t, read_chosen);
 }
 
 static void get_free(struct task *t)
@@ -271,6 +286,7 @@ static void get_free(struct task *t)
     struct kv_get *g = container_of(t, struct kv_get, task);
 
     download_fini(&g->download);
+    kept_version_fini(&g->trash.version);
     move_check_fini(&g->moves.check);
     conditions_fini(&g->cond);
     buf_fini(&g->key);
@@ -279,13 +295,14 @@ static void get_free(struct task *t)
 
 static const struct task_ops get_ops = {NULL, get_end, get_free};
 
-/* Parses read=one or read=quorum, and snapshot=NAME. Returns false if it has replied. */
+/* Parses read=one or read=quorum, snapshot=NAME and trash=ID. Returns false if it has replied. */
 static bool take_query(const struct service *s, struct exchange *x, enum read_from *out,
-                       struct snapshot_choice *snapshot)
+                       struct snapshot_choice *snapshot, struct trash_choice *trash)
 {
-    struct query_param p[] = {{.name = "read", .max = sizeof("quorum")}, {.name = "snapshot"}};
+    struct query_param p[] = {
+        {.name = "read", .max = sizeof("quorum")}, {.name = "snapshot"}, {.name = "trash"}};
     struct err why;
-    int err = query_parse(exchange_query(x), s->cfg->query_plus, p, 2, &why);
+    int err = query_parse(exchange_query(x), s->cfg->query_plus, p, 3, &why);
     struct span value = buf_span(&p[0].value);
     bool one = span_eq(value, span_str("one"));
 
@@ -293,7 +310,9 @@ static bool take_query(const struct service *s, struct exchange *x, enum read_fr
         err = err_set(&why, -EINVAL, "read is one or quorum");
     if (err == 0)
         err = snapshot_choice_take(snapshot, &p[1], &why);
-    query_fini(p, 2);
+    if (err == 0)
+        err = trash_choice_take(trash, &p[2], snapshot, &why);
+    query_fini(p, 3);
     if (err != 0)
         reply_bad_query(x, err, &why);
     *out = one ? READ_ONE : READ_MAJORITY;
@@ -302,7 +321,8 @@ static bool take_query(const struct service *s, struct exchange *x, enum read_fr
 
 /* Takes the key. */
 static struct task *get_begin(struct service *s, struct exchange *x, struct buf key,
-                              const struct snapshot_choice *snapshot, enum read_from from)
+                              const struct snapshot_choice *snapshot,
+                              const struct trash_choice *trash, enum read_from from)
 {
     struct kv_get *g = task_new(sizeof(*g), &get_ops, s, x);
 
@@ -312,6 +332,7 @@ static struct task *get_begin(struct service *s, struct exchange *x, struct buf 
     }
     g->key = key;
     g->snapshot = *snapshot;
+    g->trash = *trash;
     (void)kv_take_conditions(x, &g->cond);
     g->download = (struct download){
         .ops = &download_ops,
@@ -331,6 +352,7 @@ struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
 {
     const char *method = exchange_method(x);
     struct snapshot_choice snapshot = {0};
+    struct trash_choice trash = {0};
     enum read_from from;
     struct buf key = {0};
 
@@ -340,21 +362,25 @@ struct task *kv_begin(struct service *s, struct exchange *x, struct span rest)
         reply_not_allowed(x, "GET, HEAD, PUT, DELETE, POST");
         return NULL;
     }
-    if (!take_query(s, x, &from, &snapshot) || !kv_take_key(s, x, rest, &key))
+    if (!take_query(s, x, &from, &snapshot, &trash) || !kv_take_key(s, x, rest, &key))
         return NULL;
-    return get_begin(s, x, key, &snapshot, from);
+    return get_begin(s, x, key, &snapshot, &trash, from);
 }
 
 struct task *kv_visit_begin(struct service *s, struct exchange *x, struct span rest)
 {
     static const struct snapshot_choice present;
+    static const struct trash_choice none;
     struct buf key = {0};
 
-    return kv_take_key(s, x, rest, &key) ? get_begin(s, x, key, &present, READ_MAJORITY) : NULL;
+    if (!kv_take_key(s, x, rest, &key))
+        return NULL;
+    return get_begin(s, x, key, &present, &none, READ_MAJORITY);
 }
 
 struct task *kv_attachment_begin(struct service *s, struct exchange *x, struct span key,
-                                 const struct snapshot_choice *snapshot)
+                                 const struct snapshot_choice *snapshot,
+                                 const struct trash_choice *trash)
 {
     struct buf own = {0};
     struct task *t;
@@ -364,7 +390,7 @@ struct task *kv_attachment_begin(struct service *s, struct exchange *x, struct s
         reply_problem(x, 503, "out of memory");
         return NULL;
     }
-    t = get_begin(s, x, own, snapshot, READ_MAJORITY);
+    t = get_begin(s, x, own, snapshot, trash, READ_MAJORITY);
     if (t != NULL)
         container_of(t, struct kv_get, task)->is_attachment = true;
     return t;

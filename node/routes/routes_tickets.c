@@ -16,6 +16,7 @@ struct ticket_request {
     struct task task;
     struct download_ticket ticket;
     struct snapshot_choice snapshot;
+    struct trash_choice trash;
     struct buf stored_key; /* differs from the ticket's in a snapshot */
     struct read_args args;
 };
@@ -78,18 +79,20 @@ static void read_record(struct task *t)
 
 static int parse_query(struct ticket_request *rq, struct err *why)
 {
-    struct query_param p[] = {{.name = "key"}, {.name = "snapshot"}};
-    int err = query_parse(exchange_query(rq->task.x), rq->task.service->cfg->query_plus, p, 2, why);
+    struct query_param p[] = {{.name = "key"}, {.name = "snapshot"}, {.name = "trash"}};
+    int err = query_parse(exchange_query(rq->task.x), rq->task.service->cfg->query_plus, p, 3, why);
 
     if (err == 0 && key_check(buf_span(&p[0].value)) < 0)
         err = err_set(why, -EINVAL, "a ticket needs the parameter key=KEY");
     if (err == 0)
         err = snapshot_choice_take(&rq->snapshot, &p[1], why);
+    if (err == 0)
+        err = trash_choice_take(&rq->trash, &p[2], &rq->snapshot, why);
     if (err == 0) {
         rq->stored_key = p[0].value;
         p[0].value = (struct buf){0};
     }
-    query_fini(p, 2);
+    query_fini(p, 3);
     return err;
 }
 
@@ -109,12 +112,17 @@ static void request_end(struct task *t)
         rq->ticket.key_len = key.len;
         memcpy(rq->ticket.key, key.data, key.len);
         memcpy(rq->ticket.snapshot, rq->snapshot.name, sizeof(rq->ticket.snapshot));
-        snapshot_choice_resolve(&rq->snapshot, t, read_record);
+        memcpy(rq->ticket.trash, rq->trash.version.id, sizeof(rq->ticket.trash));
+        if (trash_is_chosen(&rq->trash))
+            trash_choice_resolve(&rq->trash, t, key, issue);
+        else
+            snapshot_choice_resolve(&rq->snapshot, t, read_record);
     }
 }
 
 static void request_free(struct task *t)
 {
+    kept_version_fini(&request_of(t)->trash.version);
     buf_fini(&request_of(t)->stored_key);
     free(request_of(t));
 }
@@ -133,6 +141,7 @@ struct task *tickets_begin(struct service *s, struct exchange *x, struct span re
 struct task *tickets_begin_download(struct service *s, struct exchange *x, struct span rest)
 {
     struct snapshot_choice snapshot = {0};
+    struct trash_choice trash = {0};
     struct download_ticket ticket;
 
     if (!only_get(x) || !no_query(x))
@@ -142,5 +151,6 @@ struct task *tickets_begin_download(struct service *s, struct exchange *x, struc
         return NULL;
     }
     memcpy(snapshot.name, ticket.snapshot, sizeof(snapshot.name));
-    return kv_attachment_begin(s, x, span_of(ticket.key, ticket.key_len), &snapshot);
+    memcpy(trash.version.id, ticket.trash, sizeof(trash.version.id));
+    return kv_attachment_begin(s, x, span_of(ticket.key, ticket.key_len), &snapshot, &trash);
 }

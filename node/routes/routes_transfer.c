@@ -94,21 +94,19 @@ static void reply_refused(struct kv_transfer *t, bool by_source)
     exchange_reply(t->task.x, &r);
 }
 
-static void reply_done(struct kv_transfer *t, const struct write_result *res)
+void kv_reply_stored(struct task *t, struct span key, const struct write_result *res, bool is_final)
 {
-    /* A linked file that has moved gets one more version, in the background. */
-    bool is_final = t->query.kind == KV_COPY || res->home.len == 0;
     struct response r = {0};
     struct buf text = {0};
     struct json j = {.out = &text};
 
     json_begin(&j, '{');
-    kv_add_stored(t->task.service, &r, &j, buf_span(&t->key),
+    kv_add_stored(t->service, &r, &j, key,
                   is_final && res->rec_is != WRITE_SUPERSEDED ? &res->rec.rec : NULL);
     json_end(&j, '}');
     buf_u8(&text, '\n');
     response_json(&r, res->existed ? 200 : 201, &text);
-    exchange_reply(t->task.x, &r);
+    exchange_reply(t->x, &r);
 }
 
 static void stamp_directories(const struct kv_transfer *t, const struct write_result *res)
@@ -136,8 +134,9 @@ static void on_done(void *arg, struct write_result *res)
         reply_write_failed(t->task.x, res);
     else if (res->same_file)
         reply_problem(t->task.x, 409, "nothing was stored: both keys are names of one file");
-    else
-        reply_done(t, res);
+    else /* a linked file that has moved gets one more version, in the background */
+        kv_reply_stored(&t->task, buf_span(&t->key), res,
+                        t->query.kind == KV_COPY || res->home.len == 0);
 }
 
 /* --- the request ------------------------------------------------------------------------------ */

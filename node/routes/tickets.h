@@ -10,6 +10,7 @@
 
 #include "common/proto/snapshot/catalog.h"
 #include "node/routes/access.h"
+#include "node/routes/trash/versions.h"
 
 #define TICKET_ID_SIZE 65 /* hex digits and NUL */
 #define TICKET_LIFETIME_S 30U
@@ -21,6 +22,7 @@ struct download_ticket {
     size_t key_len;
     uint8_t key[KEY_LEN_MAX];
     char snapshot[CATALOG_NAME_LEN_MAX + 1]; /* empty: the current value */
+    char trash[VERSION_ID_SIZE];             /* likewise */
 };
 
 struct tickets;

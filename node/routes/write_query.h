@@ -6,12 +6,12 @@
 #include "common/base/err.h"
 #include "common/ring/config.h"
 
-enum write_kind { KV_PUT, KV_DELETE, KV_APPEND, KV_COPY, KV_MOVE };
+enum write_kind { KV_PUT, KV_DELETE, KV_APPEND, KV_COPY, KV_MOVE, KV_RESTORE };
 
 struct write_query {
     enum write_kind kind;
     uint64_t ttl_ms;   /* 0: none was given */
-    struct buf source; /* of a copy or move: a key. The caller finishes it */
+    struct buf source; /* a key, or the id of a version to restore. The caller finishes it */
 };
 
 /* method: PUT, DELETE or POST. 0, -ENOMEM, or another error with the reason in why. */

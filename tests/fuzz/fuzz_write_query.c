@@ -19,7 +19,8 @@ static void claim_again(const char *method, const struct write_query *q)
                                         [KV_DELETE] = "",
                                         [KV_APPEND] = "append",
                                         [KV_COPY] = "copy_from=",
-                                        [KV_MOVE] = "move_from="};
+                                        [KV_MOVE] = "move_from=",
+                                        [KV_RESTORE] = "restore="};
     struct write_query again;
     struct buf text = {0};
     struct err why;
@@ -50,8 +51,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     CLAIM(q.ttl_ms <= TTL_S_MAX * UINT64_C(1000));
-    CLAIM(q.kind == KV_COPY || q.kind == KV_MOVE ? key_check(buf_span(&q.source)) == 0
-                                                 : q.source.len == 0);
+    CLAIM(q.kind == KV_COPY || q.kind == KV_MOVE || q.kind == KV_RESTORE
+              ? key_check(buf_span(&q.source)) == 0
+              : q.source.len == 0);
     claim_again(method, &q);
     buf_fini(&q.source);
     return 0;
