@@ -7,12 +7,14 @@ import { folderOf } from "./places.js";
 /**
  * @typedef {import("./format.js").Bytes} Bytes
  * @typedef {{key?: string, key_base64?: string, size?: number, mtime?: string,
- *   type?: string}} Entry
+ *   type?: string, version?: string, id?: string, action?: string, time?: string}} Entry
+ *   The last three are of a version in the trash.
  * @typedef {{keys: Entry[], prefixes?: string[], prefixes_base64?: string[],
  *   cursor: string | null}} Page
  */
 
 const NAME_BYTES_MAX = 255; // a mount cannot show a longer name
+const VERSIONS_PER_PAGE = "20";
 
 /** @param {Entry} entry */
 export const keyOf = (entry) => format.bytesOfField(entry.key, entry.key_base64);
@@ -65,6 +67,14 @@ export function list(params) {
   return request("GET", `kv?${query(params)}`);
 }
 
+/** @param {Record<string, Bytes>} params @returns {Promise<Page>} */
+export function listTrash(params) {
+  return request("GET", `trash?${query(params)}`);
+}
+
+/** @param {Bytes} key @param {string} cursor */
+export const keptVersions = (key, cursor) => listTrash({ key, cursor, limit: VERSIONS_PER_PAGE });
+
 /** @param {Bytes} prefix @returns {Promise<Entry | undefined>} */
 async function firstEntry(prefix, snapshot = "", cursor = "") {
   const page = await list({ prefix, snapshot, cursor, limit: "1" });
@@ -82,10 +92,10 @@ export async function stat(key, snapshot = "") {
 
 /**
  * Hands the file to the browser, which streams it to disk.
- * @param {Bytes} key @param {string} snapshot "": the current version
+ * @param {Bytes} key @param {{snapshot?: string, trash?: string}} version {}: the current one
  */
-export async function download(key, snapshot) {
-  const { ticket } = await request("POST", `tickets?${query({ key, snapshot })}`);
+export async function download(key, { snapshot = "", trash = "" }) {
+  const { ticket } = await request("POST", `tickets?${query({ key, snapshot, trash })}`);
   /** @type {HTMLElement} */ (html("a", { href: `download/${ticket}`, download: "" })).click();
 }
 
@@ -108,6 +118,21 @@ export async function renameFile(key, target) {
       { headers: { "If-None-Match": "*" } });
   } catch (error) {
     throw hasStatus(error, 412) ? new Error(`${format.key(target)} already exists`) : error;
+  }
+}
+
+/**
+ * Replaces nothing but the version that the user has seen.
+ * @param {Bytes} key @param {string} id in the trash @param {Entry} [current]
+ */
+export async function restoreFile(key, id, current) {
+  await refuseFolder(key);
+  try {
+    await request("POST", `${pathOf(key)}?${query({ restore: id })}`,
+      { headers: current ? { "If-Match": `"${current.version}"` } : { "If-None-Match": "*" } });
+  } catch (error) {
+    if (!hasStatus(error, 412)) throw error;
+    throw new Error(`someone else has changed ${format.key(key)} in the meantime`);
   }
 }
 

@@ -63,6 +63,10 @@ const hex = (c) => Number(c.codePointAt(0)).toString(16).padStart(2, "0");
 /** @param {Bytes} raw */
 export const percentEncode = (raw) => raw.replace(/[^\w-]/g, (c) => `%${hex(c)}`);
 
+/** @param {string} text @returns {Bytes} */
+export const percentDecode = (text) =>
+  text.replace(/%([\da-f]{2})/gi, (_, digits) => String.fromCharCode(parseInt(digits, 16)));
+
 // Joiners are part of the spelling of emoji and of scripts such as Persian.
 const INVISIBLE = /(?!(?<=\P{ASCII})\p{Join_Control}\P{ASCII})[\p{Cc}\p{Cf}]/gu;
 const NOT_PLAIN =

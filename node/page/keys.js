@@ -5,7 +5,7 @@ import { button, byId, html, inputById, onSubmit } from "./dom.js";
 import * as files from "./files.js";
 import * as format from "./format.js";
 import { Listing } from "./listing.js";
-import { folderOf, placeOf, urlOf } from "./places.js";
+import { folderOf, placeOf, TRASH, urlOf } from "./places.js";
 import { replicasCell } from "./replicas.js";
 import { Rows } from "./rows.js";
 import { snapshotNote } from "./snapshots.js";
@@ -39,7 +39,7 @@ function describe({ place, items, cursor }) {
   if (items.length > 0 || cursor) return sought ? `${count} beginning with "${sought}"` : count;
   return snapshotNote(place) || (sought
     ? `No name here begins with "${sought}". Find needs the exact beginning, in the same case.`
-    : "No files here.");
+    : `No ${place.snapshot === TRASH ? "deleted " : ""}files here.`);
 }
 
 /**
@@ -114,9 +114,12 @@ export class KeyBrowser {
       (keys) => this.refresh(keys));
   }
 
+  mayRestore() {
+    return this.role !== "read-only" && this.place.prefix.startsWith(this.root);
+  }
+
   mayWrite() {
-    const { prefix, snapshot } = this.place;
-    return this.role !== "read-only" && !snapshot && prefix.startsWith(this.root);
+    return this.mayRestore() && !this.place.snapshot;
   }
 
   /** False also for the results of a search, which are not a folder. */
@@ -164,11 +167,14 @@ export class KeyBrowser {
       links.push(this.link(name, path));
     }
     crumbs.replaceChildren(...links);
-    byId("keys-title").textContent = snapshot ? `Files in ${snapshot}` : "Files";
+    const title = snapshot ? `Files in ${snapshot}` : "Files";
+    byId("keys-title").textContent = snapshot === TRASH ? "Deleted files" : title;
+    byId("date-title").textContent = snapshot === TRASH ? "Deleted" : "Modified";
     inputById("prefix").value = format.editable(prefix.slice(folderOf(prefix).length));
     byId("write-tools").hidden = byId("drop-hint").hidden = !this.mayCreate();
     byId("select-all-label").hidden = !this.mayWrite();
     failure.textContent = "";
+    if (underWay.size === 0) progress.textContent = "";
   }
 
   /**
@@ -246,15 +252,22 @@ export class KeyBrowser {
     await this.create(`rename ${format.key(key)}`, target, () => files.renameFile(key, target));
   }
 
+  /** @param {Bytes} key @param {string} id */
+  async restore(key, id) {
+    if (!await attempt(`restore ${format.key(key)}`, () => files.restoreFile(key, id))) return;
+    await this.refresh();
+    progress.textContent = `Restored ${format.key(key)}`;
+  }
+
   /**
    * Stops at the first error.
    * @param {Item[]} items
    */
   async askToDelete(items) {
     const what = items.length > 1 ? format.count(items.length, "item") : format.key(items[0].key);
-    const warning = html("p", {}, items.every(({ file }) => file)
-      ? "This cannot be undone."
-      : "A folder is deleted with everything in it. This cannot be undone.");
+    const warning = html("p", {},
+      items.every(({ file }) => file) ? "" : "A folder is deleted with everything in it. ",
+      "This can be undone only while the trash keeps it.");
     const choice = await ask(`Delete ${what}?`, [warning], ["Cancel", "Delete"], "danger");
     if (choice !== "Delete") return;
     // The button goes away with the selection, whereas a row passes the focus on.
@@ -305,16 +318,20 @@ export class KeyBrowser {
       return [select, html("th", { colspan: 4 }, this.link(this.nameOf(key), key)),
         html("td", { class: "actions" }, remove)];
     }
+    const { id, time = file.mtime } = file;
+    const mayRestore = this.mayRestore() && files.fitsInPath(key);
+    const version = id ? { trash: id } : { snapshot: this.place.snapshot };
     return [
       select,
       html("th", { scope: "row" }, html("bdi", {}, name)),
       html("td", {}, file.size === undefined ? "damaged" : file.type || format.bytes(file.size)),
-      html("td", {}, file.mtime ? format.date(file.mtime) : ""),
+      html("td", {}, time ? format.date(time) : ""),
       replicasCell(key, this.nodeIds),
       html("td", { class: "actions" },
         action("Download", () =>
-          attempt(`download ${format.key(key)}`, () => files.download(key, this.place.snapshot))),
-        action("Versions", () => showVersions(key)),
+          attempt(`download ${format.key(key)}`, () => files.download(key, version))),
+        action("Versions", () => showVersions(key, mayRestore ? () => this.refresh() : null)),
+        id && mayRestore ? action("Restore", () => this.restore(key, id)) : "",
         mayChange && !key.endsWith("/") ? action("Rename", () => this.askToRename(key)) : "",
         remove),
     ];

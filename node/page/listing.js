@@ -1,6 +1,7 @@
 // listing.js - the entries of one place, as far as they have been loaded.
-import { keyOf, list } from "./files.js";
+import { keyOf, list, listTrash } from "./files.js";
 import * as format from "./format.js";
+import { TRASH } from "./places.js";
 
 /**
  * @typedef {import("./format.js").Bytes} Bytes
@@ -27,8 +28,12 @@ export class Listing {
    */
   async extended(count, wanted = "") {
     if (this.cursor === null) return this;
+    const { prefix, snapshot } = this.place;
+    const params = { prefix, cursor: this.cursor, limit: String(PAGE_SIZE) };
     const { keys, prefixes = [], prefixes_base64: base64 = [], cursor } =
-      await list({ ...this.place, cursor: this.cursor, delimiter: "/", limit: String(PAGE_SIZE) });
+      await (snapshot === TRASH
+        ? listTrash(params)
+        : list({ ...params, snapshot, delimiter: "/" }));
     const folders = [...prefixes.map(format.bytesOf), ...base64.map((text) => atob(text))];
     // The folder's own marker is shown only if it has a value.
     const files = keys.filter((file) => file.size !== 0 || !keyOf(file).endsWith("/"));

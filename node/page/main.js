@@ -6,6 +6,7 @@
 import { pollActivity } from "./activity.js";
 import { explain, get, hasStatus } from "./api.js";
 import { findBackups, renderBackups } from "./backups.js";
+import { startDeletions } from "./deletions.js";
 import { byId, html, ignoreStrayClicks, update } from "./dom.js";
 import { noticesOf, stateOf, verdict } from "./health.js";
 import { KeyBrowser } from "./keys.js";
@@ -158,7 +159,10 @@ async function poll(last) {
     if (!last) {
       const token = await get("token");
       startViews(new KeyBrowser(nodeIds, token));
-      if (token.role === "admin") pollActivity();
+      if (token.role === "admin") {
+        pollActivity();
+        startDeletions();
+      }
       pollProblems();
     }
     await refreshHistories(cluster.status);

@@ -2,7 +2,7 @@
 import { explain, get } from "./api.js";
 import { byId, html, inputById, update } from "./dom.js";
 import * as format from "./format.js";
-import { placeOf, urlOf } from "./places.js";
+import { placeOf, TRASH, urlOf } from "./places.js";
 
 /**
  * @typedef {{name: string, prefix?: string, prefix_base64?: string, taken?: string, keys?: number,
@@ -49,11 +49,11 @@ function row({ name, prefix, prefix_base64: base64, taken, keys, bytes }) {
 export function renderSnapshotChoice() {
   const { prefix, snapshot } = placeOf(location.hash) || { prefix: "", snapshot: "" };
   const names = complete.filter((each) => overlaps(each, prefix)).map(({ name }) => name);
-  const choices = [...new Set(["", ...names, snapshot])]; // the URL may name a deleted one
+  const choices = [...new Set(["", TRASH, ...names, snapshot])]; // the URL may name any
   const menu = inputById("snapshot");
-  update(menu, ...choices.map((value) => html("option", { value }, value || "Current")));
+  update(menu, ...choices.map((value) =>
+    html("option", { value }, value === TRASH ? "Deleted files" : value || "Current")));
   if (menu.value !== snapshot) menu.value = snapshot;
-  menu.hidden = choices.length === 1;
 }
 
 /** @param {Catalog} catalog */

@@ -11,6 +11,7 @@ from host.browser import DELETE, END, ENTER, ESCAPE, LIMIT_S, SHIFT, TAB
 from kvctl import create_token, kvctl
 from kvtest import soon, wait_until
 from features.quotas import set_quota
+from features.trash_tokens import token_with_trash
 from clusters.secured import SecuredCluster
 
 NAMES, MIB = "#keys th", 1 << 20
@@ -59,9 +60,9 @@ def download(page, tmp_path_factory):
     return save
 
 
-def sign_in(page, cluster, *options, name="visitor"):
+def sign_in(page, cluster, *options, name="visitor", make_token=create_token):
     page.expect("main h2", ["This cluster requires a token"])
-    page.paste(create_token(cluster, name, *options))
+    page.paste(make_token(cluster, name, *options))
     page.press(ENTER)
     page.expect("#keys-title", ["Files"])
 
@@ -281,7 +282,7 @@ def test_replaced_files_and_their_versions(page, cluster, download, tmp_path):
     for key in "abcd":
         cluster.put(key, b"old")
     kvctl(cluster, "snapshot", "create", "monday")
-    sign_in(page, cluster)
+    sign_in(page, cluster, make_token=token_with_trash)
     page.choose("#picker", *(local(tmp_path / name) for name in "abcde"))
     for name, choice in ("a", "Skip"), ("b", "Replace"), ("c", "Replace all"):
         page.expect("dialog h2", [f"Replace {name}?"])
@@ -290,14 +291,37 @@ def test_replaced_files_and_their_versions(page, cluster, download, tmp_path):
     assert [cluster.get(key) for key in "abcde"] == [b"old", *[b"new"] * 4]
 
     page.click("Versions b")
-    page.expect("dialog p", ["This file is in 1 snapshot."])
+    page.expect("dialog p", ["The trash has 1 earlier version. This file is in 1 snapshot."])
     assert [download(name).read_bytes() for name in ("Current version", "monday")] == [b"new", b"old"]
+    assert download("Earlier version 1").read_bytes() == b"old"
+    page.click("Restore Earlier version 1")
+    expect_within(page, "dialog p", "2 earlier versions")
+    assert cluster.get("b") == b"old"
     page.click("Close", "Status", "monday")
     page.expect("#keys-title", ["Files in monday"])
     page.command("/refresh")
     saved = download("c")
     assert (saved.name, saved.read_bytes()) == ("c", b"old")
     assert page.texts("#write-tools, #drop-hint, .delete") == []
+
+
+def test_deleted_files_come_back_from_the_trash(page, cluster, download):
+    keys = "team/<b>", "team/d/inner", "team/stays"
+    for key in keys:
+        cluster.put(key, key.encode())
+    sign_in(page, cluster, "--prefix", "team/", make_token=token_with_trash)
+    page.click("Delete <b>", "Delete", "Delete d/", "Delete")
+    page.expect(NAMES, ["stays"])
+    page.focus("#snapshot")
+    page.press("D")
+    page.expect("#keys-title", ["Deleted files"])
+    page.expect(NAMES, ["d/", "<b>"])
+    assert download("<b>").read_bytes() == b"team/<b>"
+    page.click("Restore <b>")
+    page.expect(NAMES, ["d/"])
+    page.click("d/", "Restore inner")
+    page.expect("#keys-note", ["No deleted files here."])
+    assert [cluster.get(key).decode() for key in keys] == list(keys)
 
 
 def test_a_read_only_token_is_offered_no_changes(page, cluster, download, tmp_path):
@@ -546,7 +570,7 @@ def test_only_snapshots_of_a_folder_are_offered_there(page, cluster):
     sign_in(page, cluster)
     expect_within(page, "#snapshot", "monday")
     page.click("docs/")
-    page.expect("#snapshot", [])
+    page.expect("#snapshot", ["Current\nDeleted files"])
     page.open(cluster.url(1, "/#files/docs/?snapshot=monday"))
     page.expect("#keys-note", ["The snapshot monday covers only work/"])
 
