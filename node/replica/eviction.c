@@ -85,7 +85,8 @@ struct eviction {
 
     pthread_mutex_t step_lock; /* held for a step; before the replica's other locks */
     struct sweep sweep;        /* under way, or else the last */
-    uint64_t swept_serial, sweep_us;
+    uint64_t swept_serial;
+    uint64_t sweep_us;           /* no sweep for room begins earlier, unless it is urgent */
     struct appraisal *appraisal; /* under way, or NULL */
     struct mark appraising;      /* as that began */
     uint64_t appraisal_busy_us, appraised_us, appraise_us;
@@ -293,8 +294,9 @@ static void sweep_end(struct eviction *e)
     struct sweep *w = &e->sweep;
     uint64_t now_us = replica_now_us(e->r);
 
+    if (w->kind == SWEEP_FOR_ROOM) /* or frequent other sweeps would keep the limits from acting */
+        e->sweep_us = now_us + TICK_US + WALK_REST * (now_us - w->begun_us);
     w->kind = SWEEP_NONE;
-    e->sweep_us = now_us + TICK_US + WALK_REST * (now_us - w->begun_us);
     pthread_mutex_lock(&e->lock);
     e->is_counted = true;
     e->total = bulk_plus(w->ages.total, bulk_minus(e->flows.arrived, w->flows.arrived));
