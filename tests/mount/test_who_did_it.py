@@ -5,6 +5,7 @@ import pathlib
 import re
 import shlex
 import socket
+import stat
 import subprocess
 
 import pytest
@@ -101,20 +102,22 @@ def test_two_commands_find_and_undo_an_rm_r(cluster, mount_as, s3):
 
     docs = mount_as("fresh").path / "box/docs"
     after = described(docs / "guide")
-    del before["."][3], after["."][3]  # a directory's time does not come back
+    for name in (name for name in before if stat.S_ISDIR(before[name][0])):
+        del before[name][3], after[name][3]  # a directory's time does not come back
     assert after == before
     assert {p.name: p.read_text() for p in docs.iterdir() if p.is_file()} == {"renamed": "old", "stays": "newer"}
 
 
-def test_a_key_that_another_has_deleted_since_stays_deleted(cluster, mount):
-    put_each(cluster, "d%20'%C3%A4/a", "d%20'%C3%A4/b")
+def test_the_printed_command_takes_the_versions_of_its_run(cluster, mount):
+    keys = "d%20'%C3%A4/a", "d%20'%C3%A4/b"
+    put_each(cluster, *keys)
     assert b"no such deletion" in kvctl(cluster, "deletions").stdout
     folder = mount.path / "d 'ä"
     run("rm", folder / "a", folder / "b")
-    put_each(cluster, "d%20'%C3%A4/b")
+    assert cluster.http("PUT", "/kv/d%20'%C3%A4/b", b"later").status == 201
     assert cluster.http("DELETE", "/kv/d%20'%C3%A4/b").status == 204
     shell(kvctl(cluster, "deletions").stdout.decode().splitlines()[-1] + " --yes")
-    assert [entry["key"] for entry in cluster.http("GET", "/kv").json()["keys"] if entry["size"]] == ["d 'ä/a"]
+    assert [cluster.http("GET", f"/kv/{key}").body for key in keys] == [b"old", b"old"]
 
 
 @pytest.mark.parametrize("options", [(), ("writebehind",)])
