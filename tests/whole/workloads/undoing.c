@@ -132,10 +132,14 @@ static void destroy(struct undoing *u, struct round *r, struct program *p)
 
 static void undo(const struct undoing *u, struct round *r, bool may_empty)
 {
+    struct span said;
+
     r->stage = UNDOING;
     if (may_empty && chance(150))
         (void)kvctl(NULL, "trash empty %s --yes", path_in(u, r, "/sub/").text);
-    r->tree_code = kvctl(NULL, "undo %s --all --yes", path_in(u, r, "/").text);
+    r->tree_code = kvctl(&said, "--json undo %s --all --yes", path_in(u, r, "/").text);
+    REQUIRE(TRASH, said.len == 0 || memmem(said.data, said.len, "\"repeated\"", 10) == NULL,
+            "a deletion in %s counts as part of a streak", path_in(u, r, "/").text);
     r->note_code = kvctl(NULL, "undo %s --all --yes", path_in(u, r, "-note").text);
     r->stage = DONE;
 }
