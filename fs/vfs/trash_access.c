@@ -207,8 +207,12 @@ int inquiry_begin(struct inquiry *q, struct fs *fs, struct histories *histories,
 {
     int err = subdir_check(fs, who, NULL);
 
-    *q = (struct inquiry){fs, who, fs_subdir(fs), .histories = histories,
-                          .floor_us = FLOOR_UNKNOWN, .paged_us = clock_now_us()};
+    *q = (struct inquiry){.fs = fs,
+                          .who = who,
+                          .root = fs_subdir(fs),
+                          .histories = histories,
+                          .floor_us = FLOOR_UNKNOWN,
+                          .paged_us = clock_now_us()};
     if (err == LOOK_AGAIN || (err == 0 && root_is_removed(fs->inodes)))
         return -ESTALE; /* its name may have passed to somebody else's directory */
     return err < 0 ? err : identify(q);
