@@ -32,6 +32,7 @@ def test_old_nodes_and_mounts_accept_stated_removals(cluster, make_mount):
     soon(lambda: os.listdir(old.path), ["target"])
     assert (new.path / "target").read_text() == "overwritten, followed"
     assert b"kvctl trash keep" in kvctl(cluster, "deletions", code=1).stderr
+    assert (os.listdir(new.path / ".kvfs/trash"), cluster.http("GET", "/trash").status) == ([], 409)
     kvctl(cluster, "trash", "keep", "1d", code=1)
 
     cluster.stop(1)

@@ -40,7 +40,6 @@ def cluster(make_cluster):
 def test_versions_are_listed_read_and_restored(cluster):
     values = [os.urandom(3 << 20), b"small", b""]
     cluster.destroy("d/f", *values)
-    cluster.restart(2, 3)  # after which a read may give the implicit d/ a tombstone
     ids = cluster.ids("d/f")
     assert [cluster.http("GET", f"/kv/d/f?trash={each}").body for each in reversed(ids)] == values
     assert cluster.http("GET", f"/kv/d/f?trash={ids[2]}", headers={"Range": "bytes=-5"}).body == values[0][-5:]
@@ -52,6 +51,14 @@ def test_versions_are_listed_read_and_restored(cluster):
         assert cluster.http("GET", "/kv/d/f").body == value
     assert cluster.restore("d/f", headers={"If-None-Match": "*"}).status == 412
     assert len(cluster.ids("d/f")) == 5, "what a restore replaces is kept"
+
+
+def test_a_tombstone_without_a_marker_leaves_a_directory_implicit(make_cluster):
+    """With five nodes, the implicit directories here get tombstones."""
+    cluster = make_cluster(Trash, n=5)
+    for key in "q/a", "s/a":
+        cluster.destroy(key, b"value")
+        assert cluster.restore(key).status == 201
 
 
 def test_a_level_has_the_deleted_keys_and_their_folders(cluster):
