@@ -97,7 +97,7 @@ static size_t n_runs_of(const struct author *a)
     return a->runs.len / sizeof(struct run);
 }
 
-/* Returns the first of its runs that ends at most a pause before this time, or else their number. */
+/* Returns the first of its runs that ends at most a pause before this time, or their number. */
 static size_t place_of(const struct author *a, uint64_t time_us)
 {
     size_t low = 0, high = n_runs_of(a);

@@ -109,7 +109,8 @@ static bool needs_new_batch(const struct keycache *kc, const struct revision *r)
     if (r->removal.kind == REMOVAL_NONE || c == NULL || c->batch != kc->open)
         return false;
     if (c->removal.kind != REMOVAL_NONE)
-        return r->removal.kind != c->removal.kind || !remover_is_same(&r->removal.who, &c->removal.who);
+        return r->removal.kind != c->removal.kind ||
+               !remover_is_same(&r->removal.who, &c->removal.who);
     /* A rename destroys nothing, and a directory is revised whenever an entry comes or goes. */
     return !c->is_new_file && r->removal.kind != REMOVAL_RENAMED && !key_is_marker(r->key) &&
            !record_is_alias(&c->rec.rec);

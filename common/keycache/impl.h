@@ -286,7 +286,7 @@ struct revision {
     struct record_copy rec;
     uint64_t keep;
     struct extents extents;
-    struct removal removal; /* that it makes: kind, who and stamp; or {0} */
+    struct removal removal;         /* that it makes: kind, who and stamp; or {0} */
     const struct trie_node *origin; /* that has had its file; NULL: it has a new one, or none */
     bool is_new_file;               /* as in a change; batches_revise() sets it */
 };

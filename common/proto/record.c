@@ -140,8 +140,8 @@ static bool is_bare(const struct record *r)
 
 static uint32_t fields_of(const struct record *r)
 {
-    return (r->links.role != LINK_NONE ? FIELD_LINKS : 0) | (r->expires_ns != 0 ? FIELD_EXPIRY : 0) |
-           (r->entry.len > 0 ? FIELD_ENTRY : 0);
+    return (r->links.role != LINK_NONE ? FIELD_LINKS : 0) |
+           (r->expires_ns != 0 ? FIELD_EXPIRY : 0) | (r->entry.len > 0 ? FIELD_ENTRY : 0);
 }
 
 /* Returns the oldest format that can hold the record, which is the one that it is encoded in. */
@@ -177,7 +177,8 @@ static bool is_well_formed(const struct record *r)
     if (r->expires_ns != 0 &&
         (r->expires_ns < 0 || !record_is_live(r) || record_is_alias(r) || r->generation == 0))
         return false;
-    if (r->entry.len > 0 && (r->entry.len > NOTES_LEN_MAX || r->notes.len > 0 || r->generation == 0))
+    if (r->entry.len > 0 &&
+        (r->entry.len > NOTES_LEN_MAX || r->notes.len > 0 || r->generation == 0))
         return false;
     return r->n_recent <= RECENT_MAX && value_is_well_formed(r) &&
            attrs_are_well_formed(r->attrs) && links_are_well_formed(r);

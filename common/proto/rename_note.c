@@ -127,12 +127,9 @@ unsigned notes_count(struct span notes, enum note_kind kind)
 
 bool notes_are_well_formed(struct span notes)
 {
-    unsigned room[] = {[NOTE_INTENT] = 1,
-                       [NOTE_RECEIPT] = RECEIPTS_MAX,
-                       [NOTE_ABORT] = 1,
-                       [NOTE_FORWARD] = FORWARDS_MAX + 1,
-                       [NOTE_EFFECT] = 1,
-                       [NOTE_REMOVAL] = 1};
+    unsigned room[] = {[NOTE_INTENT] = 1, [NOTE_RECEIPT] = RECEIPTS_MAX,
+                       [NOTE_ABORT] = 1,  [NOTE_FORWARD] = FORWARDS_MAX + 1,
+                       [NOTE_EFFECT] = 1, [NOTE_REMOVAL] = 1};
     struct cursor c = cursor_of(notes);
     struct note n;
 

@@ -31,7 +31,7 @@ struct credentials_opts {
     const char *cert_file, *key_file; /* NULL: this process is not a server */
     const char *host;                 /* as for identity_load() */
     bool no_reload;
-    const char *label; /* the header line Kvfs-Client, or NULL; copied */
+    const char *label;  /* the header line Kvfs-Client, or NULL; copied */
     uint64_t signature; /* of that label */
     struct listener_trust listeners;
 };

@@ -19,8 +19,8 @@ struct fixture {
     struct sim *sim;
     struct client *client;
     struct outcome last;
-    unsigned deaf;       /* a bit for each node that gets no ACCEPT */
-    struct buf newest;   /* the key of the first entry in the last scan */
+    unsigned deaf;     /* a bit for each node that gets no ACCEPT */
+    struct buf newest; /* the key of the first entry in the last scan */
     uint32_t page_rows;
 };
 
@@ -72,16 +72,16 @@ static int teardown(void **state)
 static int store_text(void *ctx, const struct record *, struct value, struct draft *next)
 {
     next->replaces = true;
-    return value_copy(span_str(ctx), &next->value);
+    return value_copy(span_str(*(const char **)ctx), &next->value);
 }
 
 /* text NULL: deletes the key. */
 static int try_put(struct fixture *f, const char *key, const char *text)
 {
-    struct write_args args = {.key = span_str(key),
-                              .edit = text != NULL ? store_text : store_tombstone,
-                              .ctx = (void *)(uintptr_t)text}; /* NOLINT(performance-no-int-to-ptr) */
-    int err = outcome_await(&f->last, f->sim, client_write(f->client, &args, note_written, &f->last));
+    struct write_args args = {
+        .key = span_str(key), .edit = text != NULL ? store_text : store_tombstone, .ctx = &text};
+    int err =
+        outcome_await(&f->last, f->sim, client_write(f->client, &args, note_written, &f->last));
 
     sim_run(f->sim, 1000);
     return err;
@@ -95,8 +95,9 @@ static void put(struct fixture *f, const char *key, const char *text)
 static void describe(struct fixture *f, const struct trash_event *e, struct buf *out)
 {
     static const char *const fates[] = {
-        [TRASH_KEPT] = "kept",         [TRASH_BARE] = "bare",         [TRASH_MISSING] = "missing",
-        [TRASH_REPEATED] = "repeated", [TRASH_UNSTATED] = "unstated", [TRASH_UNPROVEN] = "unproven"};
+        [TRASH_KEPT] = "kept",         [TRASH_BARE] = "bare",
+        [TRASH_MISSING] = "missing",   [TRASH_REPEATED] = "repeated",
+        [TRASH_UNSTATED] = "unstated", [TRASH_UNPROVEN] = "unproven"};
 
     buf_addf(out, "%s%.*s %s", out->len > 0 ? ", " : "", (int)e->name.len, e->name.data,
              fates[e->fate]);

@@ -25,7 +25,8 @@ static void note_author(struct write_op *w, const struct authorship *by, uint64_
 static uint64_t stamp_for(struct write_op *w, uint64_t stated)
 {
     struct ballot b = w->at.ballot;
-    uint64_t now_us = max_u64(client_time(w->op.c).now_us, 1), ballot_us = ballot_time_us(b.counter);
+    uint64_t now_us = max_u64(client_time(w->op.c).now_us, 1),
+             ballot_us = ballot_time_us(b.counter);
     /* A retry may destroy something else, so it needs another stamp. */
     uint64_t random = hash_fmix64(b.counter ^ b.proposer);
 

@@ -33,7 +33,7 @@ struct transaction {
                    struct publication *out);
     void *ctx;
     const struct authorship *by; /* NULL: it removes nothing */
-    uint32_t timeout_ms; /* of each write; 0: the client's */
+    uint32_t timeout_ms;         /* of each write; 0: the client's */
     /* The caller is likely to write the sources next, which then clears them at no cost. */
     bool clears_late;
     bool publishes_alias; /* so no source's value is fetched, and no result retains a small one */

@@ -127,9 +127,9 @@ struct fetching {
     struct job job;
     struct trash_scan *scan;
     struct window window;
-    unsigned next;   /* the node to look at */
-    bool asks_down;  /* also the nodes that are thought to be down */
-    int refusal;     /* that no retry would change */
+    unsigned next;  /* the node to look at */
+    bool asks_down; /* also the nodes that are thought to be down */
+    int refusal;    /* that no retry would change */
 };
 
 /* Begins anew at the position. 0 or -ENOMEM. */
@@ -209,16 +209,15 @@ static void ask(struct fetching *f, unsigned node)
     struct trash_scan *s = f->scan;
     struct source *from = &s->sources[node];
     struct client *c = f->job.op.c;
-    struct message m = {.kind = MSG_TRASH,
-                        .flags = s->query.extent == TRASH_OF_DIRECTORY ? MSG_DELIMITER
-                                 : s->query.is_thorough                ? MSG_NO_SKIP
-                                                                       : 0,
-                        .key = buf_span(&s->prefix),
-                        .start_after = buf_span(&from->next),
-                        .offset = s->query.since_us,
-                        .limit = s->query.page_rows != 0
-                                     ? min_u64(s->query.page_rows, LIST_LIMIT_MAX)
-                                     : PAGE_ROWS};
+    struct message m = {
+        .kind = MSG_TRASH,
+        .flags = s->query.extent == TRASH_OF_DIRECTORY ? MSG_DELIMITER
+                 : s->query.is_thorough                ? MSG_NO_SKIP
+                                                       : 0,
+        .key = buf_span(&s->prefix),
+        .start_after = buf_span(&from->next),
+        .offset = s->query.since_us,
+        .limit = s->query.page_rows != 0 ? min_u64(s->query.page_rows, LIST_LIMIT_MAX) : PAGE_ROWS};
     struct ask_args args = {node, &m, .timeout_ms = c->opts.timeout_ms / 2 + 1,
                             .layout = s->layout};
     struct health_info info = health_get(client_health(c), node);

@@ -28,7 +28,7 @@ enum trash_extent {
 };
 
 struct trash_query {
-    struct span prefix; /* of users' keys; copied, as is the next */
+    struct span prefix;   /* of users' keys; copied, as is the next */
     struct span start_at; /* the first name; empty: the first of all */
     enum trash_extent extent;
     uint64_t since_us; /* earlier removals are left out */
@@ -43,7 +43,7 @@ struct trash_query {
 
 enum trash_fate {
     TRASH_KEPT, /* it has an entry with contents */
-    TRASH_BARE, /* it has one without: a rename, an expiry, --no-trash, no room, or the trash is off */
+    TRASH_BARE, /* one without: a rename, an expiry, --no-trash, no room, or the trash is off */
     /*
      * The chain names it, but it has no entry: that was evicted, excluded, emptied or lost, or is
      * older than the token. Unless it is the key's last, `removal` has only the stamp.
@@ -83,7 +83,7 @@ struct trash_reach {
     /* The nodes keep nothing older for this token, and may lack what came before. */
     uint64_t begins_us;
     uint64_t room;      /* each would keep the contents of a further removal up to this size */
-    struct buf absent; /* the nodes that have failed to send a page, each by buf_u32() */
+    struct buf absent;  /* the nodes that have failed to send a page, each by buf_u32() */
     uint64_t n_damaged; /* rows that could not be read */
 };
 

@@ -1,5 +1,5 @@
 /*
- * entry.h - an *entry* of the trash: what one removal has destroyed (docs/internals/trash.md). Pure.
+ * entry.h - an *entry* of the trash: what a removal has destroyed (docs/internals/trash.md). Pure.
  *
  * It is an immutable key of the class KEY_TRASH, which is placed like its name, and whose record
  * has the old value and attributes. So a pinned read of it (trash_entry_read_args()) works as one

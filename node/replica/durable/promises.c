@@ -102,7 +102,7 @@ unsigned promises_slot(struct span key)
 {
     struct trash_place place;
 
-    /* An entry is stored with the write of its key. That may be a home, whose key is not at hand. */
+    /* An entry is stored with the write of its key. That may be a home, whose key is unknown. */
     if (key_trash_place(key, &place))
         return place.group == 0 ? promises_slot(place.name) : slot_of_home(place.group);
     if (key_class_of(key) == KEY_HOME)

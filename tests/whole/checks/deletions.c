@@ -61,8 +61,7 @@ static void check_event(const json_t *event, struct expected *all, size_t n)
         strcmp(text_of(event, "kind"), "kvctl") == 0 ||
         json_is_true(json_object_get(event, "doubtful")))
         return;
-    REQUIRE(TRASH,
-            strcmp(text_of(event, "address"), world.seats[seat - 1].machine->name) == 0,
+    REQUIRE(TRASH, strcmp(text_of(event, "address"), world.seats[seat - 1].machine->name) == 0,
             "[%d] has deleted %s on %s, but the trash names %s", pid, key,
             world.seats[seat - 1].machine->name, text_of(event, "client"));
     for (size_t i = 0; i < n; i++)

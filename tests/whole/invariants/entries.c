@@ -1,4 +1,4 @@
-/* entries.c - the rules of trash.md: each removal is stated, and its entry has what it destroyed. */
+/* entries.c - trash.md: each removal is stated, and its entry has what it has destroyed. */
 #include "tests/whole/invariants/mirror.h"
 
 #include <inttypes.h>
@@ -46,7 +46,7 @@ void check_statement(struct version *v)
 {
     struct removal last = removal_of(v->parent), next = removal_of(v);
     bool has_jumped = stamp_time_us(removal_last_stamp(&last)) > /* "a stamp of wrong clocks" */
-                      stamp_time_us(next.stamp) + 86400 * UINT64_C(1000000) &&
+                          stamp_time_us(next.stamp) + 86400 * UINT64_C(1000000) &&
                       world_may_trust_wrong_time(0);
 
     if (next.stamp != last.stamp && id_map_get(&statements, statement_id(v->key, next.stamp)) == 0)

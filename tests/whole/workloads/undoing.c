@@ -31,7 +31,7 @@ struct round {
     enum stage stage;
     struct history files[N_NAMES];
     bool is_removed[N_NAMES]; /* for certain */
-    struct history note; /* a file beside the tree, which is only overwritten */
+    struct history note;      /* a file beside the tree, which is only overwritten */
     int tree_code, note_code; /* of kvctl undo */
 };
 
@@ -73,8 +73,8 @@ static void set_up(void *model, struct program *p)
         require_success(p, do_mkdir(p, path_in(u, r, "/sub").text));
         for (enum name n = SMALL; n <= DEEP; n++)
             if (n != LINK)
-                require_success(
-                    p, store(p, path_in(u, r, n == MOVED ? "-outside" : names[n]), n, 0));
+                require_success(p,
+                                store(p, path_in(u, r, n == MOVED ? "-outside" : names[n]), n, 0));
         require_success(p, do_link(p, path_in(u, r, "/linked").text, path_in(u, r, "/link").text));
         require_success(p, store(p, path_in(u, r, "-note"), SMALL, 0));
     }
@@ -105,8 +105,8 @@ static bool change_files(struct undoing *u, struct round *r, struct program *p)
     for (enum name n = SMALL; n <= LINKED; n++)
         if (chance(500) && !overwrite(p, path_in(u, r, names[n]), n, &r->files[n]))
             return false;
-    return succeeded(
-        p, do_rename(p, path_in(u, r, "-outside").text, path_in(u, r, "/moved").text, 0));
+    return succeeded(p,
+                     do_rename(p, path_in(u, r, "-outside").text, path_in(u, r, "/moved").text, 0));
 }
 
 static void destroy(struct undoing *u, struct round *r, struct program *p)
@@ -221,7 +221,8 @@ static void check_at_end(void *model, struct program *p)
     for (enum name n = SMALL; n <= DEEP; n++)
         deletions_expect(p, path_in(u, last, names[n]).text);
     undo(u, last, false);
-    REQUIRE(TRASH, (last->tree_code == 0) == world.has_trash && (last->note_code == 0) == world.has_trash,
+    REQUIRE(TRASH,
+            (last->tree_code == 0) == world.has_trash && (last->note_code == 0) == world.has_trash,
             "after the faults, kvctl undo exits with %d and %d", last->tree_code, last->note_code);
     vt_sleep(2 * VT_S); /* for the mount's caches */
     for (const struct round *r = u->rounds; r <= last; r++) {
