@@ -32,7 +32,7 @@ enum extension {
     EXT_RELIANCE,
     EXT_OVER_QUOTA, /* ERROR with 507: a quota is full, not the disk */
     EXT_QUOTAS,     /* HELLO, STATE and PROMISE: the serial of the quotas, if there are any */
-    EXT_DISK_ROOM,  /* HELLO: how much of disk_free new data may still take, in KiB */
+    EXT_DISK_ROOM,  /* HELLO: KiB of disk_free that new data may take; TRASH: see formats.md */
     EXT_FEED,       /* HELLO, DELEGATE: the change_stamp() of the node's last change */
     EXT_QUEUE, /* STATE, PROMISE, REFUSE, ACCEPTED and TURN: the key's enum queue_report, if any */
     /*
