@@ -1,4 +1,7 @@
-/* tracker.c - a thread for each kind of inode, so that files do not wait for a directory's move. */
+/*
+ * tracker.c - each thread is a *lane*. Directories have their own, so that files do not wait for a
+ * move. Files share several, so that they do not wait for one whose refresh is slow.
+ */
 #include "fs/vfs/tracker.h"
 
 #include <stdlib.h>
@@ -11,13 +14,12 @@
 #define FILE_PAUSE_US 200000u /* bounds the reads of a file that others keep changing */
 #define POLL_TICK_US 200000u
 
-enum { LANE_POLLS = INODE_DIR + 1, N_LANES }; /* the others go by enum inode_kind */
+enum { N_FILE_LANES = 4, LANE_DIRS = N_FILE_LANES, LANE_POLLS, N_LANES };
 
 struct lane {
     struct tracker *tracker;
     pthread_t thread;
     bool started;
-    struct buf ids;     /* of inodes, as u64 */
     struct caller *who; /* of the work under way */
 };
 
@@ -27,6 +29,8 @@ struct tracker {
     pthread_mutex_t lock; /* guards all below; innermost but for the callers' */
     pthread_cond_t changed;
     struct lane lanes[N_LANES];
+    struct buf ids[INODE_DIR + 1]; /* of the waiting inodes, as u64; by enum inode_kind */
+    uint64_t files_due_us;         /* monotonic: no round of files begins earlier */
     enum { TRACKER_RUNS, TRACKER_PAUSED, TRACKER_STOPS } state;
 };
 
@@ -36,7 +40,7 @@ static void enqueue(void *arg, uint64_t id, enum inode_kind kind)
     struct tracker *t = arg;
 
     pthread_mutex_lock(&t->lock);
-    buf_u64(&t->lanes[kind].ids, id);
+    buf_u64(&t->ids[kind], id);
     pthread_cond_broadcast(&t->changed);
     pthread_mutex_unlock(&t->lock);
 }
@@ -63,9 +67,14 @@ void tracker_revoke_replaced_name(struct fs *fs, struct file *f)
 
 static void track(struct fs *fs, struct caller *who, struct inode *in)
 {
-    struct file *f = inode_file(fs->inodes, in);
+    struct file *f;
 
     in->is_tracked = false;
+    if (atomic_exchange(&in->is_being_tracked, true)) { /* it must not take a second lane */
+        inode_track(fs->inodes, in);
+        return;
+    }
+    f = inode_file(fs->inodes, in);
     if (in->kind == INODE_DIR)
         place_track(fs, who, in);
     else if (f != NULL && (!file_follow(fs, who, f) || caller_stopped(who)))
@@ -75,6 +84,7 @@ static void track(struct fs *fs, struct caller *who, struct inode *in)
     if (f != NULL)
         tracker_revoke_replaced_name(fs, f);
     file_put(fs, f);
+    in->is_being_tracked = false;
 }
 
 /* Releases the lock for one piece of work, until end_work(). False: the tracker stops instead. */
@@ -155,22 +165,27 @@ static void *run(void *arg)
 {
     struct lane *lane = arg;
     struct tracker *t = lane->tracker;
+    enum inode_kind kind = lane == &t->lanes[LANE_DIRS] ? INODE_DIR : INODE_FILE;
 
     pthread_mutex_lock(&t->lock);
     while (t->state != TRACKER_STOPS) {
-        struct timespec until = clock_after_us(FILE_PAUSE_US);
-        struct buf ids = lane->ids;
+        struct buf ids = t->ids[kind];
         /* Directories go one by one, since the move of one takes those below it along. */
-        size_t step = lane == &t->lanes[INODE_FILE] ? ids.len : sizeof(uint64_t);
+        size_t step = kind == INODE_FILE ? ids.len : sizeof(uint64_t);
+        uint64_t now_us = clock_now_us();
 
-        lane->ids = (struct buf){0};
-        if (ids.len == 0)
+        if (ids.len == 0) {
             pthread_cond_wait(&t->changed, &t->lock);
-        for (size_t at = 0; at < ids.len; at += step)
-            track_locked(lane, span_of(ids.data + at, step));
-        if (ids.len > 0 && lane == &t->lanes[INODE_FILE])
-            sleep_locked(t, until);
-        buf_fini(&ids);
+        } else if (kind == INODE_FILE && now_us < t->files_due_us) {
+            sleep_locked(t, clock_after_us(t->files_due_us - now_us));
+        } else {
+            t->ids[kind] = (struct buf){0};
+            if (kind == INODE_FILE)
+                t->files_due_us = now_us + FILE_PAUSE_US;
+            for (size_t at = 0; at < ids.len; at += step)
+                track_locked(lane, span_of(ids.data + at, step));
+            buf_fini(&ids);
+        }
     }
     pthread_mutex_unlock(&t->lock);
     return NULL;
@@ -210,7 +225,7 @@ bool tracker_pause(struct tracker *t)
     pthread_mutex_lock(&t->lock);
     t->state = TRACKER_PAUSED;
     for (struct lane *lane = t->lanes; lane < t->lanes + N_LANES; lane++) {
-        if (lane->who != NULL && lane != &t->lanes[INODE_DIR]) /* a read is repeated later */
+        if (lane->who != NULL && lane != &t->lanes[LANE_DIRS]) /* a read is repeated later */
             caller_stop(lane->who);
         is_idle &= lane->who == NULL;
     }
@@ -240,8 +255,9 @@ void tracker_stop(struct tracker *t)
         pthread_mutex_unlock(&t->lock);
         if (lane->started)
             pthread_join(lane->thread, NULL);
-        buf_fini(&lane->ids);
     }
+    buf_fini(&t->ids[INODE_FILE]);
+    buf_fini(&t->ids[INODE_DIR]);
     pthread_cond_destroy(&t->changed);
     pthread_mutex_destroy(&t->lock);
     free(t);
