@@ -102,6 +102,14 @@ bool inspect_is_in_group(pid_t thread, gid_t group)
     return false;
 }
 
+/* Simulated programs have no supplementary groups. */
+bool inspect_groups(pid_t thread, uid_t uid, gid_t gid, struct buf *)
+{
+    const struct task *t = task_of(thread);
+
+    return t != NULL && t->uid == uid && t->gid == gid;
+}
+
 /* Simulated programs have no names. */
 bool inspect_command(pid_t thread, char out[INSPECT_COMMAND_SIZE])
 {

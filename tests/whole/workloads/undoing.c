@@ -220,6 +220,12 @@ static void check_at_end(void *model, struct program *p)
     destroy(u, last, p);
     for (enum name n = SMALL; n <= DEEP; n++)
         deletions_expect(p, path_in(u, last, names[n]).text);
+    for (enum name n = SMALL; n <= LARGE; n++) {
+        struct key kept = key_of(".kvfs/trash/%s", path_in(u, last, names[n]).text);
+
+        REQUIRE(TRASH, check_editions(p, kept, n, last->files[n]) == world.has_trash, "%s is %s",
+                kept.text, world.has_trash ? "missing" : "kept");
+    }
     undo(u, last, false);
     REQUIRE(TRASH,
             (last->tree_code == 0) == world.has_trash && (last->note_code == 0) == world.has_trash,
