@@ -517,6 +517,7 @@ uint64_t disk_incarnation(const struct disk *d)
 int __wrap_store_memory_open(struct store **out)
 {
     *out = &disks[vt_process()->machine->number]->base;
+    (*out)->features_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER; /* a crash may hold it */
     (*out)->compresses = rng_chance(&vt_rng, 850); /* as if --compress were given at each start */
     return 0;
 }
