@@ -13,6 +13,7 @@
 #include "ctl/undo/ancestry.h"
 #include "ctl/undo/former_names.h"
 #include "ctl/undo/linked.h"
+#include "ctl/undo/own_files.h"
 #include "ctl/undo/undo.h"
 
 /* The last selected removal at the home of a linked file. */
@@ -25,6 +26,7 @@ struct planner {
     struct undo *u;
     struct ancestry ancestry;
     struct former_names former_names;
+    struct own_files own_files;
     struct id_map overwritten_us; /* by a file's number: the time of its u->last_overwrites */
     struct buf target;            /* see target_of() */
     /* Of the present name: */
@@ -291,6 +293,7 @@ static int plan_overwrite(struct planner *p, const struct wish *w)
 static int find_overwritten(struct planner *p, struct span home, struct wish *w)
 {
     uint64_t number = w->saved->rec.rec.rdev;
+    bool is_own = true;
     int rc;
 
     if (w->live != NULL && number != 0 && w->live->rec.rec.rdev == number &&
@@ -300,9 +303,11 @@ static int find_overwritten(struct planner *p, struct span home, struct wish *w)
     if (!w->pick->was_linked)
         return 0;
     rc = past_read(&p->u->past, home, number, &p->occupant);
-    if (rc == 0 && record_is_live(&p->occupant.rec.rec))
+    if (rc == 0 && record_is_live(&p->occupant.rec.rec)) {
         w->live = &p->occupant;
-    if (rc != -EACCES)
+        rc = own_files_have_live(&p->own_files, w->live, &is_own);
+    }
+    if (rc != -EACCES && (rc < 0 || is_own))
         return rc;
     *p->u->past.err = (struct err){0};
     return (rc = fail(p, w->name, OBSTACLE_DENIED)) < 0 ? rc : 1;
@@ -349,6 +354,7 @@ static int find_saved(struct planner *p, struct wish *w)
 {
     const struct record *rec = &w->pick->saved.rec.rec;
     struct linked_file *f = &p->linked;
+    bool is_own = true;
     int rc;
 
     if (!record_is_alias(rec)) {
@@ -358,6 +364,12 @@ static int find_saved(struct planner *p, struct wish *w)
         return is_linked ? set_saved(p, w, &w->pick->saved, rec->rdev) : 0;
     }
     rc = linked_file_find(&p->u->past, rec->links.home, rec->rdev, rec->links.group, f);
+    if (rc == 0 && record_is_live(&f->survivor.rec.rec))
+        rc = own_files_have_live(&p->own_files, &f->survivor, &is_own);
+    else if (rc == 0 && f->end.obstacle == OBSTACLE_NONE)
+        rc = own_files_have_version(&p->own_files, &f->end, &is_own);
+    if (rc == 0 && !is_own)
+        return (rc = fail(p, w->name, OBSTACLE_DENIED)) < 0 ? rc : 1;
     if (rc == 0 && record_is_live(&f->survivor.rec.rec))
         return p->u->into.len > 0 ? set_saved(p, w, &f->survivor, rec->rdev)
                                   : set_link(p, w, &f->survivor);
@@ -500,6 +512,15 @@ static int plan_pick(struct planner *p, struct span name, const struct pick *pic
     return rc != 0 ? rc : of_file.live != NULL ? plan_overwrite(p, &of_file) : plan_name(p, w);
 }
 
+/* Returns 1 if the linked file had left the token's prefix before this version. */
+static int check_version(struct planner *p, struct span name, const struct pick *pick)
+{
+    bool is_own;
+    int rc = own_files_have_version(&p->own_files, pick, &is_own);
+
+    return rc < 0 || is_own ? rc : (rc = fail(p, name, OBSTACLE_DENIED)) < 0 ? rc : 1;
+}
+
 /* A copy has no other names to write through, so it gets the last version of all. */
 static int plan_picks(struct planner *p, struct span name, const struct cut_row *live)
 {
@@ -512,11 +533,13 @@ static int plan_picks(struct planner *p, struct span name, const struct cut_row 
         if (f->pick.kind == REMOVAL_DELETED)
             continue;
         if (p->u->into.len == 0)
-            rc = plan_file(p, name, f, live);
+            rc = (rc = plan_file(p, name, f, live)) < 0 ? rc : 0;
         else if (pick == NULL || f->pick.time_us > pick->time_us)
             pick = &f->pick;
     }
-    if (rc >= 0 && pick != NULL)
+    if (rc >= 0 && pick != NULL && pick != &p->pick && pick->obstacle == OBSTACLE_NONE)
+        rc = check_version(p, name, pick);
+    if (rc == 0 && pick != NULL)
         rc = plan_pick(p, name, pick, live);
     return rc < 0 ? rc : 0;
 }
@@ -549,7 +572,8 @@ int undo_plan(struct undo *u)
 {
     struct planner p = {u,
                         {&u->past, u->into, add_parent, .ctx = &p},
-                        .former_names = {&u->past, .choice = &u->choice}};
+                        .former_names = {&u->past, .choice = &u->choice},
+                        .own_files.past = &u->past};
     int rc;
 
     undo_renew_vacancy(u);
@@ -558,6 +582,7 @@ int undo_plan(struct undo *u)
     forget_name(&p);
     ancestry_fini(&p.ancestry);
     former_names_fini(&p.former_names);
+    own_files_fini(&p.own_files);
     id_map_fini(&p.overwritten_us);
     pick_fini(&p.pick);
     linked_file_fini(&p.linked);

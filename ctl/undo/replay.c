@@ -75,6 +75,7 @@ static int on_end(void *replay, const struct key_change *c, int rc)
                              : rc == -ESTALE || rc == -EBADMSG           ? OBSTACLE_UNREADABLE
                                                                          : OBSTACLE_NONE;
 
+    r->u->has_written |= rc == 0;
     if (rc == 0)
         r->u->progress.n_bytes += c->n_bytes;
     if (obstacle == OBSTACLE_NONE)

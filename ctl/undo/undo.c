@@ -169,8 +169,9 @@ static int carry_out(struct undo *u)
     progress_end(&u->progress);
     if (rc < 0)
         return err_wrap(u->past.err, rc, "%s",
-                        u->progress.n_keys > 0 ? "only some keys were restored; run it again"
-                                               : "nothing was restored");
+                        u->has_written || (u->progress.n_keys > 0 && rc != -EACCES)
+                            ? "only some keys were restored; run it again"
+                            : "nothing was restored");
     u->progress.n_keys = summary_changes(&u->report.summary);
     u->progress.n_bytes = u->report.n_bytes;
     return 0;

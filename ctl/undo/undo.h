@@ -31,6 +31,7 @@ struct undo {
     struct id_map last_overwrites;
     struct undo_report report;
     struct progress progress;
+    bool has_written;
 };
 
 static inline uint64_t undo_name_id(struct span name)

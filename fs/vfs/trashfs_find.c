@@ -3,6 +3,7 @@
 
 #include <sys/stat.h>
 
+#include "common/client/register/expiry.h"
 #include "common/proto/attrs/overwrite.h"
 #include "fs/core/root.h"
 
@@ -17,13 +18,14 @@ void kept_file_fini(struct kept_file *f)
 /* --- one removal ------------------------------------------------------------------------------ */
 
 /* A device would open on a mount with allow_dev. */
-static bool has_usable_contents(const struct trash_event *e)
+static bool has_usable_contents(const struct inquiry *q, const struct trash_event *e)
 {
     const struct record *rec = e->entry != NULL ? &e->entry->rec : NULL;
 
     return rec != NULL && e->entry->has_contents && e->entry->links.role != LINK_ALIAS &&
            !S_ISCHR(rec->mode) && !S_ISBLK(rec->mode) &&
-           !root_is_record(e->name, rec->mode, rec->size);
+           !root_is_record(e->name, rec->mode, rec->size) &&
+           !expiry_is_due(e->entry->expires_ns, cluster_now(q->fs->cluster));
 }
 
 static bool is_lost_link(const struct trash_event *e)
@@ -34,9 +36,9 @@ static bool is_lost_link(const struct trash_event *e)
 }
 
 /* A home's own entry shows only under the names of its aliases. */
-static bool may_show(const struct trash_event *e)
+static bool may_show(const struct inquiry *q, const struct trash_event *e)
 {
-    return e->group == 0 && (has_usable_contents(e) || is_lost_link(e));
+    return e->group == 0 && (has_usable_contents(q, e) || is_lost_link(e));
 }
 
 /* Copies the record without what would give a program privileges. */
@@ -75,7 +77,7 @@ static bool is_file_of_link(const struct inquiry *q, const struct trash_event *l
     bool is_end = e->group == link->entry->links.group && e->removal.kind == REMOVAL_DELETED;
     int64_t removed_ns = (int64_t)link->time_us * 1000;
 
-    if (!has_usable_contents(e) || e->entry->rec.rdev != link->entry->rec.rdev)
+    if (!has_usable_contents(q, e) || e->entry->rec.rdev != link->entry->rec.rdev)
         return false;
     if (e->entry->rec.ctime_ns == removed_ns || (is_end && e->time_us == link->time_us))
         return true;
@@ -112,7 +114,7 @@ static int see(struct inquiry *q, const struct trash_event *e, const struct span
     int got;
 
     *closed_len = 0;
-    if (!may_show(e) || e->name.len == q->root.len)
+    if (!may_show(q, e) || e->name.len == q->root.len)
         return 0;
     if (listed != NULL)
         p.listed = *listed;
@@ -220,7 +222,7 @@ int trash_find_entry(struct inquiry *q, struct span entry_key, struct record_cop
 
     while (got >= 0 && (got = inquiry_next(q, s, &e)) > 0 && !span_eq(e.entry_key, entry_key))
         continue;
-    if (got > 0 && !has_usable_contents(&e))
+    if (got > 0 && !has_usable_contents(q, &e))
         got = 0;
     if (got > 0 && copy_record(&e, out) < 0)
         got = -ENOMEM;

@@ -10,15 +10,17 @@
 #include "common/base/date.h"
 #include "common/base/list.h"
 #include "common/base/minmax.h"
+#include "common/client/register/expiry.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/attrs/special_files.h"
 
 #define PAGE_ROWS 256U    /* few, since the rest of a page may be skipped */
 #define SEEN_MAX 100'000U /* removals; then a page ends with what it has */
 
-static bool is_version(const struct trash_event *e)
+static bool is_version(const struct trash_walk *w, const struct trash_event *e)
 {
-    return e->entry != NULL && e->entry->has_contents && e->entry->links.role != LINK_ALIAS;
+    return e->entry != NULL && e->entry->has_contents && e->entry->links.role != LINK_ALIAS &&
+           !(w->hides_homes && e->group != 0) && !expiry_is_due(e->entry->expires_ns, w->now);
 }
 
 static void write_id(const struct trash_event *e, char out[VERSION_ID_SIZE])
@@ -37,11 +39,12 @@ static bool has_id(const struct trash_event *e, struct span id)
     return span_eq(span_str(own), id);
 }
 
-static struct trash_query query_of(struct span prefix, enum trash_extent extent,
-                                   const struct scope *scope)
+static void aim(struct trash_walk *w, struct span prefix, enum trash_extent extent,
+                const struct scope *scope)
 {
-    return (struct trash_query){prefix, .extent = extent, .page_rows = PAGE_ROWS,
-                                .since_us = scope_trash_begins_us(scope)};
+    w->query = (struct trash_query){prefix, .extent = extent, .page_rows = PAGE_ROWS,
+                                    .since_us = scope_trash_begins_us(scope)};
+    w->hides_homes = scope_prefix(scope).len > 0;
 }
 
 /* --- one version ------------------------------------------------------------------------------ */
@@ -59,7 +62,7 @@ static int take_if_sought(struct trash_walk *w, const struct trash_event *e)
 {
     struct kept_version *v = container_of(w, struct kept_version, walk);
 
-    if (!is_version(e) || !has_id(e, span_str(v->id)))
+    if (!is_version(w, e) || !has_id(e, span_str(v->id)))
         return WALK_GOES_ON;
     v->time_us = e->time_us;
     v->is_of_link = e->group != 0;
@@ -70,7 +73,7 @@ static int take_if_sought(struct trash_walk *w, const struct trash_event *e)
 
 void kept_version_seek(struct kept_version *v, struct span key, const struct scope *scope)
 {
-    v->walk.query = query_of(key, TRASH_OF_NAME, scope);
+    aim(&v->walk, key, TRASH_OF_NAME, scope);
     v->walk.visit = take_if_sought;
 }
 
@@ -113,9 +116,8 @@ static void add_version(struct version_page *p, const struct trash_event *e)
     p->n_listed++;
 }
 
-static void begin_page(struct version_page *p, struct trash_query query, uint32_t limit)
+static void begin_page(struct version_page *p, uint32_t limit)
 {
-    p->walk.query = query;
     p->limit = limit;
     p->json.out = &p->versions;
     json_begin(&p->json, '[');
@@ -127,7 +129,7 @@ static int visit_version(struct trash_walk *w, const struct trash_event *e)
     struct version_page *p = container_of(w, struct version_page, walk);
     char id[VERSION_ID_SIZE];
 
-    if (p->after.len > 0 || !is_version(e)) {
+    if (p->after.len > 0 || !is_version(w, e)) {
         if (has_id(e, buf_span(&p->after)))
             buf_clear(&p->after);
         return WALK_GOES_ON;
@@ -143,7 +145,8 @@ static int visit_version(struct trash_walk *w, const struct trash_event *e)
 void version_page_of_key(struct version_page *p, struct span key, struct span after_id,
                          uint32_t limit, const struct scope *scope)
 {
-    begin_page(p, query_of(key, TRASH_OF_NAME, scope), limit);
+    aim(&p->walk, key, TRASH_OF_NAME, scope);
+    begin_page(p, limit);
     p->walk.visit = visit_version;
     p->walk.start_at.err = buf_set(&p->after, after_id);
 }
@@ -182,7 +185,7 @@ static int visit_deleted(struct trash_walk *w, const struct trash_event *e)
     }
     if (e->group == 0 && record_is_live(e->now) && !key_is_soft_deleted(e->name, e->now->mode))
         p->state = NAME_DONE;
-    if (p->state != NAME_OPEN || !is_version(e) || (folder.len == 0 && key_is_marker(e->name)))
+    if (p->state != NAME_OPEN || !is_version(w, e) || (folder.len == 0 && key_is_marker(e->name)))
         return WALK_GOES_ON;
     p->state = folder.len > 0 ? FOLDER_DONE : NAME_DONE;
     if (folder.len == 0) {
@@ -198,7 +201,8 @@ static int visit_deleted(struct trash_walk *w, const struct trash_event *e)
 void version_page_of_deleted(struct version_page *p, struct span prefix, struct span start_after,
                              uint32_t limit, const struct scope *scope)
 {
-    begin_page(p, query_of(prefix, TRASH_OF_PREFIX, scope), limit);
+    aim(&p->walk, prefix, TRASH_OF_PREFIX, scope);
+    begin_page(p, limit);
     p->walk.visit = visit_deleted;
     if (start_after.len > 0 && trash_walk_folder(&p->walk, start_after).len == start_after.len) {
         start_after_folder(p, start_after);

@@ -30,6 +30,7 @@ static void walking_step(struct job *job)
     struct trash_event e;
 
     walking->has_begun = true;
+    w->now = client_time(job->op.c);
     while (ret == WALK_GOES_ON && (ret = trash_scan_next(w->scan, &e)) > 0)
         if ((ret = w->visit(w, &e)) == WALK_JUMPS)
             ret = begin_scan(w);

@@ -7,13 +7,15 @@
 
 enum { WALK_GOES_ON, WALK_STOPS, WALK_JUMPS /* to start_at */ };
 
-/* The user zeroes it and sets the first three fields. */
+/* The user zeroes it and sets the first four fields. */
 struct trash_walk {
     struct trash_query query; /* without start_at */
     struct buf start_at;
     /* On the client's thread. Returns one of the above, or -errno. */
     int (*visit)(struct trash_walk *w, const struct trash_event *e);
+    bool hides_homes;        /* they may be of files that have left the token's prefix */
     struct trash_scan *scan; /* the last, once the walk has begun */
+    struct time_reading now; /* as of its last page */
 };
 
 /* An operation as in core.h, whose ctx is a trash_walk. Errors as client_scan_trash(). */
