@@ -35,10 +35,10 @@ static void add_time(struct buf *out, const char *option, uint64_t us)
     buf_addf(out, " %s %s.%06" PRIu64 "Z", option, text, us % 1000000);
 }
 
-/* kvctl takes some keys for options or for paths on a mount. Their directory selects as much. */
+/* kvctl takes some keys for paths on a mount. The other filters select as much. */
 static struct span operand_for(struct span key)
 {
-    bool is_mistakable = key.len == 0 || key.data[0] == '/' || key.data[0] == '-' ||
+    bool is_mistakable = key.len == 0 || key.data[0] == '/' ||
                          span_has_prefix(key, span_str("./")) ||
                          span_has_prefix(key, span_str("../")) || span_eq(key, span_str(".")) ||
                          span_eq(key, span_str(".."));
@@ -46,19 +46,23 @@ static struct span operand_for(struct span key)
     return is_mistakable ? span_str("/") : key;
 }
 
-bool undo_command_add(struct buf *out, const struct run *run, enum removal_kind kind)
+bool undo_command_add(struct buf *out, const struct run *run, enum removal_kind kind,
+                      struct span path)
 {
     const struct run_part *part = &run->parts[kind];
     const struct remover *who = &run->author->who;
+    struct span operand = path.len > 0 ? path : operand_for(buf_span(&part->shared));
+    bool is_like_option = operand.data[0] == '-';
 
     if (part->n_kept == 0)
         return false;
     buf_add_str(out, " undo");
-    shell_add_word(out, operand_for(buf_span(&part->shared)));
+    if (!is_like_option)
+        shell_add_word(out, operand);
     if (kind != REMOVAL_DELETED)
         buf_add_str(out, " --overwritten");
-    add_time(out, "--since", part->first_us);
-    add_time(out, "--until", part->last_us);
+    add_time(out, "--since", run->first_us); /* so that undo tells of the run's other parts */
+    add_time(out, "--until", run->last_us);
     if (run->author->is_known) {
         buf_add_str(out, " --client");
         shell_add_word(out, span_str(actor_name(&run->author->actor).text));
@@ -68,6 +72,10 @@ bool undo_command_add(struct buf *out, const struct run *run, enum removal_kind 
     if (who->program[0] != '\0') {
         buf_add_str(out, " --program");
         shell_add_word(out, span_str(who->program));
+    }
+    if (is_like_option) {
+        buf_add_str(out, " --");
+        shell_add_word(out, operand);
     }
     return true;
 }

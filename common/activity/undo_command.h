@@ -8,8 +8,10 @@
 void shell_add_word(struct buf *out, struct span word);
 /*
  * Appends " undo" with the arguments that select this part of the run. False, and nothing is
- * appended: the trash has the contents of none of its keys.
+ * appended: the trash has the contents of none of its keys. path: unless it is empty, names the
+ * part's directory or file in place of its key.
  */
-bool undo_command_add(struct buf *out, const struct run *run, enum removal_kind kind);
+bool undo_command_add(struct buf *out, const struct run *run, enum removal_kind kind,
+                      struct span path);
 
 #endif

@@ -361,6 +361,8 @@ static int inquire(struct inquiry *q, const char *since, int64_t seconds, struct
     q->since_us = cluster_now(q->ctl->cluster).now_us;
     q->since_us -= min_u64((uint64_t)seconds, q->since_us / 1000000) * 1000000;
     rc = scan_path(q, err);
+    if (rc == -EACCES && q->path.len == 0)
+        err_wrap(err, rc, "a token with a prefix needs --path");
     if (rc == 0)
         rc = sort(q);
     if (rc < 0)

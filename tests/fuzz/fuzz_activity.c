@@ -30,7 +30,7 @@ static void parse_actors(struct span bytes)
 
 static void parse_trash(struct span bytes)
 {
-    struct record rec = {.version = {1, 1}, .generation = 1, .entry = bytes};
+    struct record rec = {.version.counter = 1, .generation = 1, .entry = bytes};
     struct buf again = {0}, key = {0};
     struct trash_entry entry, entry_again;
     struct trash_place place;
@@ -97,7 +97,7 @@ static void fold(struct input *in)
         for (enum removal_kind kind = 1; kind < N_REMOVAL_KINDS; kind++) {
             n_keys += run->parts[kind].n_keys;
             run_json(&(struct json){.out = &text}, run, kind, NULL);
-            (void)undo_command_add(&text, run, kind);
+            (void)undo_command_add(&text, run, kind, (struct span){0});
         }
     }
     CLAIM(n_keys == n && json_is_utf8(buf_span(&text)));

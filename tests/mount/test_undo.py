@@ -66,6 +66,24 @@ def test_each_way_to_delete_a_tree_is_undone(no_quiet_time, cluster, make_mount,
     assert {name: state(fresh / name) for name in ways} == dict.fromkeys(ways, state(control))
 
 
+@pytest.mark.parametrize("cwd", ["", "-x", "elsewhere/deep", ".."])
+def test_the_printed_command_works_where_it_was_printed_and_tells_of_the_rest_of_its_run(cluster, mount, cwd):
+    shell("mkdir -p -- -x elsewhere/deep; echo old | tee -- -x/{f,g,h} elsewhere/junk", mount.path)
+    for name in "-x/f", "elsewhere/junk", "-x/g":
+        (mount.path / name).unlink()
+    (mount.path / "-x/h").write_text("new")
+    shell(f"""eval "$({KVCTL} --config {cluster.config_path} deletions --path {mount.path}/-x | tail -1)" |
+              grep -e --overwritten""", mount.path / cwd)
+    assert keys_of(cluster, "") == ["-x/", "-x/f", "-x/g", "-x/h", "elsewhere/", "elsewhere/deep/"]
+
+
+def test_a_deleted_key_is_not_shown_beyond_its_expiry(cluster, mount):
+    assert cluster.http("PUT", "/kv/brief?ttl=3", b"x").status == 201
+    assert cluster.http("DELETE", "/kv/brief").status in (204, 404)
+    soon(lambda: (os.listdir(mount.path / ".kvfs/trash"), cluster.http("GET", "/trash?key=brief").json()["keys"]),
+         ([], []))
+
+
 class TestOnRedis:
     @pytest.fixture
     def cluster(self, make_cluster):
@@ -306,3 +324,22 @@ class TestWithTokens:
         since = found["time"][:-4] + "Z"
         assert failures(cluster, team, "team", "--since", since) == {"team/early": "missing", "team/link": "denied"}
         assert keys_of(cluster, "team") == ["team/", "team/own"]
+
+    def test_a_token_does_not_regain_a_linked_file_that_has_left_its_prefix(self, cluster, mount):
+        path = cluster.dir / "team.token"
+        path.write_bytes(kvctl(cluster, "token", "create", "team", "--prefix=team/").stdout)
+        team, created_s = f"--token-file={path}", int(time.time())
+        soon(lambda: int(time.time()) > created_s, True)
+        shell("""mkdir -p team/d other; echo x | tee other/{live,ended,overwritten} team/{stays,d/both}
+                 for f in live ended overwritten; do ln other/$f team/d/$f; done
+                 ln team/stays team/d/inside; ln team/d/both team/d/second; rm -r team/d
+                 echo secret | tee -a other/{live,ended}; rm other/ended
+                 echo secret > other/overwritten; echo newest > other/overwritten""", mount.path)
+        denied = {f"team/d/{name}": "denied" for name in ("live", "ended", "overwritten")}
+        assert failures(cluster, team, "team/d", "--all", "--overwritten", "--into=team/back") == denied
+        assert failures(cluster, team, "team/d", "--all", "--overwritten") == denied
+        assert keys_of(cluster, "team/d") == ["team/d/", "team/d/both", "team/d/inside", "team/d/second"]
+        assert cluster.http("GET", "/kv/other/overwritten").body == b"newest\n"
+        listed = cluster.http("GET", "/trash?key=team/d/overwritten", token=path.read_text().strip())
+        assert listed.json()["keys"] == []
+        undo(cluster, "team/d", "--all")

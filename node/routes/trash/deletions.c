@@ -48,7 +48,7 @@ static int add_row(struct deletions *d, const struct run *run, enum removal_kind
     if (n_kept(d) == 2 * (size_t)d->limit)
         keep_newest(d, d->limit);
     buf_add_str(&undo, "kvctl");
-    has_undo = undo_command_add(&undo, run, kind);
+    has_undo = undo_command_add(&undo, run, kind, (struct span){0});
     buf_u8(&undo, 0);
     if (undo.err == 0)
         run_json(&(struct json){.out = &row.json}, run, kind,
