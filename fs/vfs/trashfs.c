@@ -138,7 +138,7 @@ int snapfs_stat_trash(struct snapfs *s, struct stat *out)
 {
     int err = snapfs_getattr(s, SNAPFS_TOP, out);
 
-    out->st_ino = inode_number_from(st_ino_of((struct place){PLACE_TOP}));
+    out->st_ino = inode_number_from(st_ino_of((struct place){.kind = PLACE_TOP}));
     return err;
 }
 

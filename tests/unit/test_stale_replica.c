@@ -473,6 +473,7 @@ static void late_repairs_cannot_relay_a_deleted_value_past_the_drop(void **state
 
     (void)state;
     cluster_start(5);
+    opts.replica = sim->nodes[0].replica;
     opts.client = user.process->client;
     opts.transport = &user.process->transport;
     opts.clock = opts.transport->clock;
@@ -515,6 +516,7 @@ static void a_jump_of_the_wall_clocks_shortens_no_rest_of_a_tombstone(void **sta
 
     (void)state;
     cluster_start(3);
+    opts.replica = sim->nodes[0].replica;
     opts.client = user.process->client;
     opts.transport = &user.process->transport;
     opts.clock = opts.transport->clock;

@@ -40,15 +40,16 @@ void trash_entry_encode(struct buf *out, struct span key, const struct trash_ent
 {
     const struct record *old = e->has_record ? &e->rec : &(struct record){0};
     struct buf facts = {0}, rights = {0};
-    struct record rec = {.version = {stamp_time_us(e->removal.stamp), flags_of(e) + 1},
-                         .mode = old->mode,
-                         .uid = old->uid,
-                         .gid = old->gid,
-                         .rdev = old->rdev,
-                         .mtime_ns = old->mtime_ns,
-                         .ctime_ns = old->ctime_ns,
-                         .atime_ns = old->atime_ns,
-                         .generation = record_generation(old)};
+    struct record rec = {
+        .version = {.counter = stamp_time_us(e->removal.stamp), .proposer = flags_of(e) + 1},
+        .mode = old->mode,
+        .uid = old->uid,
+        .gid = old->gid,
+        .rdev = old->rdev,
+        .mtime_ns = old->mtime_ns,
+        .ctime_ns = old->ctime_ns,
+        .atime_ns = old->atime_ns,
+        .generation = record_generation(old)};
 
     encode_facts(&facts, e, old);
     rec.entry = buf_span(&facts);

@@ -56,12 +56,16 @@ static void check_event(const json_t *event, struct expected *all, size_t n)
     pid_t pid = (pid_t)json_integer_value(json_object_get(event, "pid"));
     uint64_t seat = pid != 0 ? id_map_get(&seats, (uint64_t)pid) : 0;
     const char *key = text_of(event, "key");
+    /* While the trash is off, tombstones keep their own age, and only they prove an entry. */
+    bool may_be_unproven = !world.has_trash && world.tombstone_age_s != 0;
 
     if (strcmp(text_of(event, "action"), "deleted") != 0 || seat == 0 ||
         strcmp(text_of(event, "kind"), "kvctl") == 0 ||
-        json_is_true(json_object_get(event, "doubtful")))
+        (json_is_true(json_object_get(event, "doubtful")) && !may_be_unproven))
         return;
-    REQUIRE(TRASH, strcmp(text_of(event, "address"), world.seats[seat - 1].machine->name) == 0,
+    REQUIRE(TRASH,
+            json_is_true(json_object_get(event, "doubtful")) ||
+                strcmp(text_of(event, "address"), world.seats[seat - 1].machine->name) == 0,
             "[%d] has deleted %s on %s, but the trash names %s", pid, key,
             world.seats[seat - 1].machine->name, text_of(event, "client"));
     for (size_t i = 0; i < n; i++)
