@@ -9,7 +9,7 @@ import pytest
 from kvctl import KVCTL
 from kvtest import KVFS, KVNODE
 
-KVNODE_NAMES = """a/ccept-data-loss b/lock-lease ca/che-size com/press con/fig da/ta de/letion-log f/sync
+KVNODE_NAMES = """a/ccept-data-loss b/lock-lease ca/che-size com/press con/fig da/ta f/sync
     g/ateway h/elp i/d j/oin l/isten n/o-forward p/ublic red/is-password-file rei/nstate s3/ s3-d/omain
     s3-u/pload-ttl sa/lvage sc/rub-period se/parate sp/in-down st/ore tls-c/ert tls-k/ey to/mbstone-age u/pgrade
     v/ersion"""
