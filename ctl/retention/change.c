@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "common/base/minmax.h"
+#include "common/cluster/cluster_trash.h"
 #include "ctl/base/output.h"
 #include "ctl/base/path.h"
 #include "ctl/base/polling.h"
@@ -213,8 +214,8 @@ static void await_time(struct ctl *ctl, uint64_t time_us)
     (void)nanosleep(&left, NULL);
 }
 
-int policy_change_make(struct ctl *ctl, const struct policy_change *change, struct survey *s,
-                       struct err *err)
+static int make(struct ctl *ctl, const struct policy_change *change, struct survey *s,
+                struct err *err)
 {
     struct time_reading time = cluster_now(ctl->cluster);
     struct edit e = {change, trash_summary_of(s),
@@ -223,7 +224,6 @@ int policy_change_make(struct ctl *ctl, const struct policy_change *change, stru
     bool is_dated = change->kind >= CHANGE_INCLUDE || e.nodes.newest->mode == TRASH_UNDECIDED;
     struct waiting w = {
         ctl, s, .awaits_passes = change->kind == CHANGE_EMPTY || change->kind == CHANGE_EXCLUDE};
-    struct err away = {0};
     int rc = store_change(ctl, &e, err);
 
     if (rc < 0)
@@ -232,6 +232,45 @@ int policy_change_make(struct ctl *ctl, const struct policy_change *change, stru
     rc = polling_run(look, &w, POLLING_FOREVER, err);
     if (rc == 0 && is_dated)
         await_time(ctl, e.now_us + CLOCK_MARGIN_US);
+    return rc;
+}
+
+/* Returns 1 if wrong clocks have dated an entry of the path in the future. */
+static int has_postdated(struct ctl *ctl, struct span path, struct err *err)
+{
+    struct trash_scan *s = trash_scan_new(&(struct trash_query){
+        path, .since_us = cluster_now(ctl->cluster).now_us, .accepts_partial = true});
+    struct trash_event e;
+    int rc = s != NULL ? 0 : -ENOMEM;
+
+    while (rc == 0 && (rc = cluster_next_removal(ctl->cluster, s, NULL, &e, err)) == 1)
+        rc = e.entry != NULL && trash_rule_covers(path, e.name) &&
+             e.time_us > cluster_now(ctl->cluster).latest_us + CLOCK_MARGIN_US;
+    trash_scan_free(s);
+    return rc;
+}
+
+/* No date reaches those entries, but an exclusion does. */
+static int erase_postdated(struct ctl *ctl, struct span path, struct survey *s, struct err *err)
+{
+    int rc = has_postdated(ctl, path, err);
+
+    if (rc <= 0)
+        return rc;
+    rc = make(ctl, &(struct policy_change){CHANGE_EXCLUDE, .path = path}, s, err);
+    if (rc == 0)
+        rc = make(ctl, &(struct policy_change){CHANGE_INCLUDE, .path = path}, s, err);
+    return rc < 0 ? err_wrap(err, rc, "the path may stay excluded; see 'kvctl trash'") : rc;
+}
+
+int policy_change_make(struct ctl *ctl, const struct policy_change *change, struct survey *s,
+                       struct err *err)
+{
+    struct err away = {0};
+    int rc = make(ctl, change, s, err);
+
+    if (rc == 0 && change->kind == CHANGE_EMPTY)
+        rc = erase_postdated(ctl, change->path, s, err);
     if (rc == 0 && survey_select(s, is_away, &away) > 0)
         output_warn("these nodes will follow when they are back: %s", away.msg);
     return rc;

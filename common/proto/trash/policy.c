@@ -25,7 +25,7 @@ void trash_rule_add(struct buf *rules, struct trash_rule rule)
     buf_u64(rules, rule.until_us);
 }
 
-static bool covers(struct span path, struct span name)
+bool trash_rule_covers(struct span path, struct span name)
 {
     return span_has_prefix(name, path) && (path.len == 0 || path.data[path.len - 1] == '/' ||
                                            name.len == path.len || name.data[path.len] == '/');
@@ -37,7 +37,7 @@ uint64_t trash_rules_until_us(struct span rules, struct span name)
     uint64_t until_us = 0;
 
     for (struct cursor c = cursor_of(rules); trash_rule_next(&c, &rule);)
-        if (covers(rule.path, name))
+        if (trash_rule_covers(rule.path, name))
             until_us = max_u64(until_us, rule.until_us);
     return until_us;
 }

@@ -47,6 +47,7 @@ struct trash_rule {
 
 /* c starts as a cursor of the rules, from which *out borrows. False after the last. */
 bool trash_rule_next(struct cursor *c, struct trash_rule *out);
+bool trash_rule_covers(struct span path, struct span name);
 void trash_rule_add(struct buf *rules, struct trash_rule rule);
 /* Returns the latest until_us of the rules that cover the name; 0: there is none. */
 uint64_t trash_rules_until_us(struct span rules, struct span name);
