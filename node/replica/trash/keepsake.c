@@ -161,7 +161,7 @@ int keepsake_make(const struct keepsake_args *a, struct keepsake *out)
     struct trash_entry e;
     struct removal last;
     struct store_item claimed = STORE_ITEM_NONE;
-    bool is_author;
+    bool is_author, is_new;
     int ret = 0;
 
     if (!key_has_removals(m->key) || retention_horizon_us(a->retention) == 0)
@@ -170,11 +170,10 @@ int keepsake_make(const struct keepsake_args *a, struct keepsake *out)
     last = record_removal(a->old);
     is_author = extension_is_set(&m->ext, EXT_AUTHOR) && e.removal.kind != REMOVAL_NONE &&
                 m->ext.numbers[EXT_AUTHOR] == e.removal.stamp;
-    if (e.removal.kind != REMOVAL_NONE && e.removal.stamp != last.stamp)
-        ret = find_destroyed(a->old, &resolved, &e);
-    else if (is_author && last.who.client == 0)
+    is_new = e.removal.kind != REMOVAL_NONE && e.removal.stamp != last.stamp;
+    if (!is_new && is_author && last.who.client == 0)
         ret = find_claimed(a, &claimed, &e);
-    else if ((is_author = infer_removal(a, &last, &e)))
+    else if (is_new || (is_author = infer_removal(a, &last, &e)))
         ret = find_destroyed(a->old, &resolved, &e);
     if (ret == 0 && (e.has_record || is_author))
         ret = encode(a, &e, is_author, out);
