@@ -188,6 +188,15 @@ static int take_page(struct trash_scan *s, struct source *from, const struct ask
     return 0;
 }
 
+/* Only for 0.11.0: it takes the request for damaged. */
+static bool may_lack_trash(const struct fetching *f, const struct source *from)
+{
+    unsigned node = (unsigned)(from - f->scan->sources);
+    unsigned release = health_get(client_health(f->job.op.c), node).release;
+
+    return release == RELEASE_UNKNOWN || !release_is_at_least(release, RELEASE(0, 12));
+}
+
 static void on_page(void *arg, struct ask_result *res)
 {
     struct window_slot *slot = arg;
@@ -201,6 +210,8 @@ static void on_page(void *arg, struct ask_result *res)
     }
     if (err == -EACCES || err == -ENOMEM)
         f->refusal = err;
+    if (f->refusal == -ENOMEDIUM || (err == -EINVAL && may_lack_trash(f, from)))
+        f->refusal = err_set(&f->job.why, -ENOMEDIUM, TRASH_IS_UNDECIDED);
     job_slot_ended(slot);
 }
 
