@@ -1,6 +1,7 @@
 """test_delegations.py - write-behind mounts share a tree with each other and with all other clients.
 
 The nodes keep no quiet time, which would hide races. Only barriers and recalls flush."""
+import contextlib
 import fcntl
 import itertools
 import os
@@ -216,8 +217,12 @@ def test_late_files_stay_below_their_private_directory(a, make_mount, name):
     with a.frozen():
         (other / "p").rename(other / name) if name != "p" else shutil.rmtree(other / "p")
     barrier(a.path)
-    soon(lambda: ({path for path, data in contents(other).items() if data == b"late"}, readable_by_all(other)),
-         ({f"{name}/d/f", f"{name}/d/sub/g"}, []))
+
+    def walk():
+        with contextlib.suppress(FileNotFoundError):  # the old name may go during the walk
+            return {path for path, data in contents(other).items() if data == b"late"}, readable_by_all(other)
+
+    soon(walk, ({f"{name}/d/f", f"{name}/d/sub/g"}, []))
 
 
 @pytest.mark.parametrize("ours", ["rm old", "mv old new", "echo more >>old"])
