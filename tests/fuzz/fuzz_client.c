@@ -229,6 +229,7 @@ static void step(struct run *r, struct input *in)
     unsigned n_timeouts = what >= N_WHATS && key == 0 ? 4 : 1;
     uint64_t begun_us = r->net.now_us;
 
+    net_begin(&r->net);
     r->done = false;
     r->truth = &r->truths[key];
     r->what = (enum what)what;

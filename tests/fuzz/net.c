@@ -34,6 +34,7 @@ enum fate {
 };
 
 struct flight {
+    bool is_earlier; /* than the present operation */
     struct list link;
     struct call *call;
     enum fate fate;
@@ -340,8 +341,18 @@ static void net_step(struct net *n)
     } else if (!flight->arrived) {
         flight_arrive(n, flight);
     } else {
+        if (flight->is_earlier)
+            n->queued_us = n->now_us - n->begun_us;
         flight_end(flight, 0);
     }
+}
+
+void net_begin(struct net *n)
+{
+    n->begun_us = n->now_us;
+    n->queued_us = 0;
+    for (struct list *at = n->flights.next; at != &n->flights; at = at->next)
+        container_of(at, struct flight, link)->is_earlier = true;
 }
 
 void net_run(struct net *n, const bool *done, uint64_t until_us)
@@ -349,7 +360,7 @@ void net_run(struct net *n, const bool *done, uint64_t until_us)
     for (unsigned steps = 0; !*done; steps++) {
         CLAIM(steps < STEPS_MAX);
         net_step(n);
-        CLAIM(n->now_us <= until_us);
+        CLAIM(n->now_us - n->queued_us <= until_us);
     }
 }
 

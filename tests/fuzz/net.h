@@ -19,6 +19,7 @@ struct net {
     struct transport transport;
     struct clock clock;
     uint64_t now_us;
+    uint64_t begun_us, queued_us; /* see net_begin() */
     struct input *in;
     struct config *cfg;
     struct membership *membership;
@@ -43,6 +44,8 @@ void net_init(struct net *n, struct input *in);
 void net_give_id(struct net *n); /* gives all nodes and the client GRAMMAR_CLUSTER */
 /* Waits for the calls that are still under way. All operations must have called done(). */
 void net_fini(struct net *n);
+/* An operation begins. Its timeout does not run while it may queue behind earlier messages. */
+void net_begin(struct net *n);
 /* Goes from event to event until *done. Fails after until_us, or after too many steps. */
 void net_run(struct net *n, const bool *done, uint64_t until_us);
 void net_drain(struct net *n); /* runs until every call has ended */
