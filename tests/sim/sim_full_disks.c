@@ -17,7 +17,7 @@
 #define DOWN_US 60000000U
 #define QUOTA_BYTES_MAX 24U /* a few of the workload's ids */
 
-enum shortage { OF_DISKS, OF_QUOTA };
+enum lack { OF_DISKS, OF_QUOTA };
 
 struct full_disks {
     struct sim_tap tap;
@@ -63,7 +63,7 @@ static int serve_with_quota(struct sim_tap *tap, struct sim_node *n, const struc
 }
 
 /* Returns how many writes were refused for a quota. */
-static unsigned run_schedule(uint64_t seed, enum shortage shortage, bool faulty)
+static unsigned run_schedule(uint64_t seed, enum lack shortage, bool faulty)
 {
     unsigned n_nodes = seed % 5 == 0 ? 5 : 3, n_broken, n_refused;
     struct sim_opts sim_opts = {.seed = seed,
