@@ -8,13 +8,15 @@
 
 /* Ascending. A tag that has been released is never used for anything else. */
 static const uint16_t tags[] = {
-    [EXT_WALL_CLOCK] = 1,     [EXT_DISK_FULL] = 2, [EXT_SELF] = 3,        [EXT_ROSTER] = 4,
-    [EXT_DEPARTURE] = 5,      [EXT_RELIANCE] = 6,  [EXT_OVER_QUOTA] = 7,  [EXT_QUOTAS] = 8,
-    [EXT_DISK_ROOM] = 10,     [EXT_FEED] = 16,     [EXT_QUEUE] = 19,      [EXT_READ_TIME] = 24,
-    [EXT_WORK_TIME] = 25,     [EXT_RELEASE] = 26,  [EXT_COMPRESSES] = 40, [EXT_CHECK_MOVES] = 41,
-    [EXT_HOLDER] = 42,        [EXT_FLUSH] = 43,    [EXT_PASSIVE] = 44,    [EXT_RECALL] = 45,
-    [EXT_DELEGATES] = 46,     [EXT_AUTHOR] = 47,   [EXT_RELAYED] = 48,    [EXT_TRASH_SERIAL] = 50,
-    [EXT_TRASH_HORIZON] = 51,
+    [EXT_WALL_CLOCK] = 1,     [EXT_DISK_FULL] = 2,     [EXT_SELF] = 3,
+    [EXT_ROSTER] = 4,         [EXT_DEPARTURE] = 5,     [EXT_RELIANCE] = 6,
+    [EXT_OVER_QUOTA] = 7,     [EXT_QUOTAS] = 8,        [EXT_DISK_ROOM] = 10,
+    [EXT_FEED] = 16,          [EXT_QUEUE] = 19,        [EXT_READ_TIME] = 24,
+    [EXT_WORK_TIME] = 25,     [EXT_RELEASE] = 26,      [EXT_COMPRESSES] = 40,
+    [EXT_CHECK_MOVES] = 41,   [EXT_HOLDER] = 42,       [EXT_FLUSH] = 43,
+    [EXT_PASSIVE] = 44,       [EXT_RECALL] = 45,       [EXT_DELEGATES] = 46,
+    [EXT_AUTHOR] = 47,        [EXT_RELAYED] = 48,      [EXT_TRASH_SERIAL] = 50,
+    [EXT_TRASH_HORIZON] = 51, [EXT_TRASH_BEGINS] = 52, [EXT_TRASH_ROOM] = 53,
 };
 static_assert(sizeof(tags) / sizeof(*tags) == N_EXTENSIONS && N_EXTENSIONS <= EXTENSIONS_MAX);
 

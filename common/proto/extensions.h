@@ -32,7 +32,7 @@ enum extension {
     EXT_RELIANCE,
     EXT_OVER_QUOTA, /* ERROR with 507: a quota is full, not the disk */
     EXT_QUOTAS,     /* HELLO, STATE and PROMISE: the serial of the quotas, if there are any */
-    EXT_DISK_ROOM,  /* HELLO: KiB of disk_free that new data may take; TRASH: see formats.md */
+    EXT_DISK_ROOM,  /* HELLO: KiB of disk_free that new data may take */
     EXT_FEED,       /* HELLO, DELEGATE: the change_stamp() of the node's last change */
     EXT_QUEUE, /* STATE, PROMISE, REFUSE, ACCEPTED and TURN: the key's enum queue_report, if any */
     /*
@@ -58,6 +58,9 @@ enum extension {
     /* HELLO: the serial of the node's policy for the trash, if it has one, and its horizon. */
     EXT_TRASH_SERIAL,
     EXT_TRASH_HORIZON,
+    /* To TRASH: when it begins for this token; up to how many KiB the node would keep contents. */
+    EXT_TRASH_BEGINS,
+    EXT_TRASH_ROOM,
     N_EXTENSIONS,
 };
 

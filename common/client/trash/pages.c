@@ -170,7 +170,7 @@ static bool page_is_sound(const struct trash_scan *s, const struct source *from,
 
 static int take_page(struct trash_scan *s, struct source *from, const struct ask_result *res)
 {
-    uint64_t room_kib = 0;
+    uint64_t begins_us = 0, room_kib = 0;
 
     if (!page_is_sound(s, from, res))
         return -EPROTO;
@@ -180,8 +180,9 @@ static int take_page(struct trash_scan *s, struct source *from, const struct ask
     from->page = value_ref(res->value);
     from->rest = cursor_of(value_span(from->page));
     from->state = res->answer->more ? SOURCE_OPEN : SOURCE_AT_END;
-    s->reach.begins_us = max_u64(s->reach.begins_us, res->answer->view);
-    (void)extension_get(&res->answer->ext, EXT_DISK_ROOM, &room_kib);
+    (void)extension_get(&res->answer->ext, EXT_TRASH_BEGINS, &begins_us);
+    s->reach.begins_us = max_u64(s->reach.begins_us, begins_us);
+    (void)extension_get(&res->answer->ext, EXT_TRASH_ROOM, &room_kib);
     if (room_kib <= s->reach.room >> 10)
         s->reach.room = room_kib << 10;
     advance(s, from);
