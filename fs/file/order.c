@@ -30,7 +30,19 @@ int order_bound(struct caller *who, struct file *f)
 
 enum ordered_files { OWNED_FILES, ALL_FILES };
 
-/* Data that can never be stored must not hold the other files up. failure.c records its loss. */
+/* Returns the serial through which a file can be flushed: all, or up to a failed overwrite. */
+static uint64_t last_storable_locked(const struct file *f)
+{
+    for (unsigned i = 0; i < f->n_batches; i++)
+        if (f->batches[i]->policy == BATCH_INCOMPLETE)
+            return i > 0 ? f->batches[i - 1]->serial : 0;
+    return UINT64_MAX;
+}
+
+/*
+ * Data that can never be stored must not hold the other files up, nor may an overwrite that waits
+ * for its writer to repeat a write. failure.c records their loss.
+ */
 static int commit_in_order(struct fs *fs, struct caller *who, uint64_t id, enum ordered_files which)
 {
     struct inode *in = inode_get(fs->inodes, id);
@@ -39,13 +51,13 @@ static int commit_in_order(struct fs *fs, struct caller *who, uint64_t id, enum 
     int err = 0;
 
     if (f != NULL) {
-        bool can_store;
+        uint64_t serial;
 
         file_lock(f);
-        can_store = !inode_is_gone(in);
+        serial = inode_is_gone(in) ? 0 : last_storable_locked(f);
         writeback_update_locked(fs, f); /* which takes any other file off the list */
         file_unlock(f);
-        err = can_store ? file_flush(who, f) : 0;
+        err = serial != 0 ? file_flush_through(who, f, serial) : 0;
     }
     file_put(fs, f);
     inode_put(fs->inodes, in);

@@ -217,6 +217,22 @@ class TestFullDisks:
         assert (sync(here), os.listdir(there)) == ((0, ""), [])
 
 
+def test_another_programs_failed_overwrite_holds_up_no_barrier(cluster, make_mount):
+    """Files in the root are never delegated, so the overwrite is withheld."""
+    here = make_mount("writebehind", "writeback=600").path
+    (here / "f").write_text("old")
+    kvctl(cluster, "quota", "set", "/", "--bytes=1000")
+    os.statvfs(here)
+    fd = os.open(here / "f", os.O_WRONLY | os.O_TRUNC)
+    assert failure(os.write, fd, bytes(2000)) == "EDQUOT"
+    with open(here / "g", "wb", buffering=0) as g:
+        g.write(b"new")
+        barrier(here)
+        assert (peek(cluster, "f"), peek(cluster, "g")) == (b"old", b"new")
+    assert failure(os.close, fd) == "EDQUOT"
+    assert (here / "f").read_text() == "old"
+
+
 class TestSync:
     @pytest.mark.parametrize("mode", ["rw", "writebehind"])
     def test_it_flushes_open_files_and_fails_without_a_quorum(self, cluster, make_mount, mode):
