@@ -1,8 +1,6 @@
 /* mount_token.c - creates a machine's token once, and finds it again. */
 #include "ctl/deploy/mount_token.h"
 
-#include <time.h>
-
 #include "common/text/token_file.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/new_file.h"
@@ -67,7 +65,7 @@ static int check_saved(struct ctl *ctl, const struct new_file *file, struct err 
 int mount_token_get(struct ctl *ctl, enum mount_token_kind kind, const char *machine,
                     bool has_quorum, struct buf *out, struct err *err)
 {
-    struct token_row row = {.created_s = (uint64_t)time(NULL)};
+    struct token_row row = {0};
     struct new_file file = {.secret = true};
     int rc;
 

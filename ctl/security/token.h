@@ -7,7 +7,7 @@
 
 /* The caller finishes *out, which starts as {0}. */
 int tokens_read(struct ctl *ctl, struct token_table *out, struct err *err);
-/* -EEXIST: a token has this name. */
+/* Dates the token by the cluster's time. -EEXIST: a token has this name. */
 int tokens_add(struct ctl *ctl, const struct token_row *row, struct err *err);
 
 #endif

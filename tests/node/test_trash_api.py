@@ -5,10 +5,12 @@ from urllib.parse import quote
 
 import pytest
 
+from clusters.clocks import WallClocks
 from clusters.secured import SecuredCluster
 from features.trash_tokens import token_with_trash
 from host.files import mode_of
 from host.users import ALICE
+from kvtest import KVCTL
 
 
 class Trash(SecuredCluster):
@@ -89,6 +91,14 @@ def test_a_token_gets_only_its_own_prefix_and_time(cluster):
         assert cluster.http("POST", f"/tickets?key={key}&trash={version}", token=token).status == read
         assert cluster.restore(key, token=token).status == restore
     assert [cluster.http("GET", f"/trash?{query}", token=writer).status for query in ("", "key=beside")] == [403] * 2
+
+
+def test_a_slow_clock_at_kvctl_opens_no_older_trash_to_a_token(cluster):
+    cluster.destroy("team/f", b"the former tenant's")
+    (clocks := WallClocks(cluster.dir)).set("kvctl", -600)
+    token = subprocess.check_output([*clocks.prefix("kvctl"), KVCTL, "--config", cluster.config_path,
+                                     "token", "create", "team", "--prefix", "team/"], text=True).strip()
+    assert cluster.ids("team/f") != cluster.ids("team/f", token=token) == []
 
 
 @pytest.mark.root
