@@ -73,6 +73,8 @@ static int print_counts(const struct load *load, bool json, const char *verb)
                    load->applied.n_quotas > 1 ? "s" : "");
         if (load->applied.schedule)
             puts("Restored the snapshot schedule.");
+        if (load->applied.policy)
+            puts("Restored the trash's settings.");
         return 0;
     }
     json_begin(&j, '{');
@@ -98,8 +100,9 @@ static int print_counts(const struct load *load, bool json, const char *verb)
         field_number(&j, "missing", load->n_missing);
     if (load->n_incomplete > 0)
         field_number(&j, "incomplete", load->n_incomplete);
-    if (load->applied.n_quotas > 0 || load->applied.schedule)
-        field_number(&j, "settings_restored", load->applied.n_quotas + load->applied.schedule);
+    if (load->applied.n_quotas > 0 || load->applied.schedule || load->applied.policy)
+        field_number(&j, "settings_restored",
+                     load->applied.n_quotas + load->applied.schedule + load->applied.policy);
     if (load->applied.n_skipped > 0)
         field_number(&j, "settings_skipped", load->applied.n_skipped);
     json_end(&j, '}');

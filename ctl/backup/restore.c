@@ -191,7 +191,7 @@ static int visit_next(struct restore *r, struct pass pass)
     } else if (rc == READER_DAMAGED && pass.names_damage) {
         output_warn("%s", r->load.err->msg);
         if (is_first)
-            output_warn("any quotas and snapshot schedule are lost with the first header");
+            output_warn("any quotas and other settings are lost with the first header");
     }
     if (rc != READER_DAMAGED)
         return rc < 0 ? rc : 1;
@@ -401,7 +401,8 @@ const struct command restore_command = {
     .details = "FILE is verified before anything is written; standard input is verified as it is "
                "read. Each key is restored completely or not at all. Keys that the archive lacks "
                "are named, and only `--delete` deletes them. "
-               "A new cluster also gets the quotas and the snapshot schedule of a full backup.",
+               "A new cluster also gets the quotas, the snapshot schedule and the "
+               "trash's settings of a full backup.",
     .example = "--overwrite team.tar",
     .manual = "#restore",
     .n_operands_min = 1,

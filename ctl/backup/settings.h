@@ -1,4 +1,4 @@
-/* settings.h - the quotas and the snapshot schedule, which a full backup keeps beside the keys. */
+/* settings.h - what a full backup keeps beside the keys: quotas, schedule and trash's policy. */
 #ifndef KVFS_CTL_BACKUP_SETTINGS_H
 #define KVFS_CTL_BACKUP_SETTINGS_H
 
@@ -10,6 +10,7 @@
 struct settings {
     uint32_t keep[N_TIERS]; /* as in the catalog */
     struct usage_table quotas;
+    struct buf policy; /* saved_policy.h */
 };
 
 void settings_fini(struct settings *s);
@@ -24,13 +25,13 @@ int settings_read(struct cluster *c, enum read_from from, struct settings *out, 
 void settings_warn(const struct settings *s, const char *reason);
 
 struct settings_outcome {
-    size_t n_quotas; /* applied */
-    bool schedule;   /* applied */
+    size_t n_quotas;       /* applied */
+    bool schedule, policy; /* applied */
     size_t n_skipped;
 };
 /*
- * Applies the quotas if the cluster has never had any, and likewise the schedule: an old limit
- * could stop writers, and an old schedule delete snapshots.
+ * Applies the quotas if the cluster has never had any, and likewise the schedule and the policy:
+ * an old limit could stop writers, and the others delete snapshots or empty the trash.
  * Names on stderr what still differs. Blocks.
  */
 struct settings_outcome settings_restore(struct cluster *c, struct settings *saved);

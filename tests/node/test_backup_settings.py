@@ -1,4 +1,4 @@
-"""test_backup_settings.py - a full backup keeps quotas and the snapshot schedule."""
+"""test_backup_settings.py - a full backup keeps quotas, the snapshot schedule and the trash's settings."""
 import json
 import subprocess
 
@@ -6,6 +6,8 @@ import pytest
 
 from kvctl import kvctl, run
 from clusters.secured import SecuredCluster
+from features.trash_space import summary
+from kvtest import soon
 
 
 @pytest.fixture
@@ -63,3 +65,29 @@ def test_the_last_node_still_has_the_settings(cluster, make_cluster):
 def test_a_backup_without_keys_names_the_settings(cluster):
     cluster.http("DELETE", "/kv/team/f")
     assert b"left out the quota team/" in kvctl(cluster, "backup", "-").stderr
+
+
+@pytest.mark.parametrize("setting, named", [(("keep", "3d"), b"trash keep 259200s"), (("off",), b"trash off")])
+def test_a_restore_applies_the_trashs_settings_or_names_them(cluster, make_cluster, setting, named):
+    def policy(of):
+        return [summary(of)[field] for field in ("state", "keep_s", "excluded")]
+
+    def restore(*args):
+        return kvctl(new, "restore", "--overwrite", *args, "-", input=archive).stderr
+
+    kvctl(cluster, "trash", *setting)
+    kvctl(cluster, "trash", "exclude", "cache/")
+    kvctl(cluster, "trash", "empty", "team/")
+    archive = kvctl(cluster, *token(cluster, "read-only"), "backup", "-").stdout
+    new = make_cluster(SecuredCluster, n=1)
+    said = restore(*token(new, "read-write"))
+    assert named + b": setting it needs an admin" in said and b"trash exclude cache/" in said
+    assert policy(new) != policy(cluster)
+    assert restore() == b""
+    soon(lambda: policy(new), policy(cluster))
+    assert restore() == b""
+
+    kvctl(new, "trash", "keep", "2h")
+    own = policy(new)
+    assert named + b": the cluster has its own settings" in restore()
+    assert policy(new) == own

@@ -126,7 +126,7 @@ static void read_settings(struct loading *l)
         were_emptied(l))
         err_set(&why, 0, "a repair of the repository may have removed them");
     if (why.msg[0] != '\0') {
-        output_warn("cannot restore the quotas and the snapshot schedule: %s", why.msg);
+        output_warn("cannot restore the quotas and other settings: %s", why.msg);
         buf_clear(text);
         l->contents->has_lost_settings = true;
     }

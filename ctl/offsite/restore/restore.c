@@ -219,7 +219,7 @@ static int restore_settings(struct restore *r, struct span text, struct err *err
     if (rc == 0)
         r->load.applied = settings_restore(r->load.cluster, &settings);
     else
-        err_set(err, rc, "the keys are restored, but not the quotas and the snapshot schedule: %s",
+        err_set(err, rc, "the keys are restored, but not the quotas and other settings: %s",
                 strerror(-rc));
     settings_fini(&settings);
     return rc;
