@@ -12,6 +12,7 @@
 
 #define N_ROUNDS 4U /* the last is kept for after the faults */
 #define N_EDITIONS 4U
+#define N_WARMINGS 6U
 
 /* In the order in which rm -r takes them. */
 enum name { SMALL, LARGE, LINKED, LINK, MOVED, DEEP, SUBDIRECTORY, TOP, N_NAMES };
@@ -95,6 +96,16 @@ static bool overwrite(struct program *p, struct key key, enum name name, struct 
     return succeeded(p, store(p, key, name, h->begun));
 }
 
+/* Only a directory in which the mount has worked is delegated, so that its removals are deferred. */
+static bool warm(const struct undoing *u, const struct round *r, struct program *p)
+{
+    for (unsigned n = 0; n < N_WARMINGS && mode_is_write_behind(p->session->seat->mode); n++)
+        if (!succeeded(p, do_mkdir(p, path_in(u, r, "/work").text)) ||
+            !succeeded(p, do_remove(p, path_in(u, r, "/work/").text)))
+            return false;
+    return true;
+}
+
 static bool change_files(struct undoing *u, struct round *r, struct program *p)
 {
     for (uint64_t n = draw_between(1, N_EDITIONS - 1); n > 0; n--) {
@@ -102,6 +113,8 @@ static bool change_files(struct undoing *u, struct round *r, struct program *p)
             return false;
         r->note.certain = r->note.begun;
     }
+    if (!warm(u, r, p))
+        return false;
     for (enum name n = SMALL; n <= LINKED; n++)
         if (chance(500) && !overwrite(p, path_in(u, r, names[n]), n, &r->files[n]))
             return false;
