@@ -2,6 +2,7 @@
 import json
 import math
 import os
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -87,12 +88,21 @@ def make_cold(t: Trial, side: Side) -> None:
     run(*kvctl(t, "wait", "repaired", config=side.config))
 
 
+def is_copying(t: Trial, side: Side) -> bool:
+    nodes = json.loads(run(*kvctl(t, "status", config=side.config)))["nodes"]
+    return any(task["name"] == "trash-copy" and task["state"] != "idle" for node in nodes for task in node["tasks"])
+
+
 def remove_cold(t: Trial, side: Side, turn: int) -> Rates:
+    """The nodes' later copying must not fall into the other side's turn."""
     run("sync", "--file-system", t.box.dir)
     for path in t.box.dir.glob(f"{side.nodes}*/**/*"):
         with suppress(FileNotFoundError, IsADirectoryError), open(path, "rb") as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    return {"rm -r of cold 60 KiB files": rate(t, t.sizes.tree_files, "rm", "-r", side.mount / f"cold-{turn}")[0]}
+    per_s, _ = rate(t, t.sizes.tree_files, "rm", "-r", side.mount / f"cold-{turn}")
+    while is_copying(t, side):
+        time.sleep(0.1)
+    return {"rm -r of cold 60 KiB files": per_s}
 
 
 def transactions(t: Trial, side: Side, _: int) -> Rates:

@@ -575,6 +575,8 @@ static void measure_tables_locked(struct eviction *e)
         return;
     len = e->store->ops->range_len(e->store, key_rules(KEY_TRASH)->prefix, TRASH_KEYS_END);
     pthread_mutex_lock(&e->lock);
+    if (len != e->tables_len) /* inherited values may still be arriving */
+        e->settled_us = now_us + SETTLE_US;
     e->tables_len = len;
     pthread_mutex_unlock(&e->lock);
 }

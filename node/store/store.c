@@ -28,7 +28,7 @@ bool store_key_is_essential(struct span key)
 
 void store_put_many(struct store *s, struct store_put *const *puts, unsigned n)
 {
-    if (n > 1 && s->ops->put_many != NULL) {
+    if ((n > 1 || (n == 1 && puts[0]->heir != NULL)) && s->ops->put_many != NULL) {
         s->ops->put_many(s, puts, n);
         return;
     }

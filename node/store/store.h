@@ -70,6 +70,11 @@ struct store_put {
     struct store_file *file;
     bool keep;
     int err;
+    /*
+     * With has_heirs, and not with `keep`: NULL, or the put of an entry of the trash for this key.
+     * It has no value, and gets the inline one that this put replaces. If this fails, so does that.
+     */
+    struct store_put *heir;
 };
 
 /* What must stay free after a write from the space that is kept for deletes. */
@@ -235,6 +240,7 @@ struct store_ops {
     void (*explain)(struct store *s, struct err *out);
     void (*close)(struct store *s);
     const char *kind; /* as --store names it */
+    bool has_heirs;   /* put_many() takes them, which saves reading and writing a value */
 };
 
 struct store {
@@ -267,7 +273,7 @@ bool store_key_is_essential(struct span key);
  */
 size_t store_room_for(const struct store_put *p, size_t old_record_len);
 size_t store_find_room_for(struct store *s, const struct store_put *p); /* reads that record */
-/* Calls put_many() if there is one and n > 1, or else put() for each. */
+/* Calls put_many() if there is one and put() would not do, or else put() for each. */
 void store_put_many(struct store *s, struct store_put *const *puts, unsigned n);
 void store_item_fini(struct store_item *item);
 /* Calls drop_many(), or else drop() for each. After an error any of the keys may be left. */

@@ -11,6 +11,8 @@
 #include "common/proto/key_class.h"
 #include "common/proto/removal.h"
 
+#define TRASH_KEYS_END span_of("\0gone0", 6) /* the first key behind all entries */
+
 /* All is borrowed. */
 struct trash_entry {
     struct removal removal; /* as its writer has stated it */

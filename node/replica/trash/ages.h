@@ -5,9 +5,7 @@
 #ifndef KVFS_NODE_REPLICA_TRASH_AGES_H
 #define KVFS_NODE_REPLICA_TRASH_AGES_H
 
-#include "common/proto/record.h"
-
-#define TRASH_KEYS_END span_of("\0gone0", 6) /* the first key behind all entries */
+#include "common/proto/trash/entry.h"
 
 /* What some entries take at most: nothing is shared or compressed. */
 struct bulk {

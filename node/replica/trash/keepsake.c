@@ -110,10 +110,13 @@ static bool deserves_contents(const struct trash_entry *e)
            record_flat_size(&e->rec) <= INLINE_VALUE_MAX;
 }
 
-static bool load_value(const struct keepsake_args *a, const struct record *rec,
-                       struct store_item *out)
+static bool find_value(const struct keepsake_args *a, const struct record *rec, struct keepsake *k)
 {
-    if (record_flat_size(rec) == 0)
+    struct store_item *out = &k->old;
+
+    k->inherits = a->store->ops->has_heirs && record_flat_size(rec) > 0 &&
+                  !(a->accept->flags & MSG_SAME_VALUE);
+    if (record_flat_size(rec) == 0 || k->inherits)
         return true;
     if (a->store->ops->get(a->store, a->accept->key, true, out) == 0 &&
         out->value.len == rec->size && record_verify(rec, 0, value_span(out->value)) == 0)
@@ -135,7 +138,7 @@ static int encode(const struct keepsake_args *a, struct trash_entry *e, bool is_
     if (keeping == KEEP_NOTHING)
         return 0;
     e->has_contents =
-        keeping == KEEP_CONTENTS && deserves_contents(e) && load_value(a, &e->rec, &out->old);
+        keeping == KEEP_CONTENTS && deserves_contents(e) && find_value(a, &e->rec, out);
     if (e->has_record && key_is_marker(key))
         e->held_since_us = marker_held_since_us(&e->rec);
     if (e->removal.kind == REMOVAL_RENAMED)

@@ -23,7 +23,8 @@ struct keepsake_args {
 struct keepsake {
     struct buf key, encoded;
     struct record rec;     /* borrows from `encoded` */
-    struct store_item old; /* its value is the entry's, if that is flat */
+    struct store_item old; /* its value is the entry's, if that is flat, unless ... */
+    bool inherits;         /* ... the entry is to be the heir of the write */
 };
 
 /*

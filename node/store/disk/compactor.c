@@ -18,15 +18,10 @@
 #define GROWTH_PART 32U        /* of the garbage, at most, in the last period */
 #define SLICE_LEN (128U << 20) /* of live values; a stop waits for one slice */
 
-struct garbage {
-    uint64_t len;
-    struct buf first, last; /* keys; only while len > 0 */
-};
-
 struct family {
     enum rocks_family id;
-    struct garbage fresh; /* guarded by the lock */
-    struct garbage known; /* the task's own */
+    struct key_range fresh; /* guarded by the lock */
+    struct key_range known; /* the task's own */
 };
 
 struct compactor {
@@ -37,30 +32,22 @@ struct compactor {
     struct family values, records;
 };
 
-static void garbage_fini(struct garbage *g)
+static void note(struct compactor *c, enum rocks_family family, struct span first, struct span last,
+                 uint64_t len)
 {
-    buf_fini(&g->first);
-    buf_fini(&g->last);
-    g->len = 0;
-}
-
-/* Without memory the range is too small, and the rest is left to RocksDB. */
-static void garbage_add(struct garbage *g, struct span first, struct span last, uint64_t len)
-{
-    if (len == 0)
-        return;
-    if (g->len == 0 || span_cmp(first, buf_span(&g->first)) < 0)
-        buf_set(&g->first, first);
-    if (g->len == 0 || span_cmp(last, buf_span(&g->last)) > 0)
-        buf_set(&g->last, last);
-    g->len += len;
+    pthread_mutex_lock(&c->lock);
+    key_range_add(family == ROCKS_DATA ? &c->values.fresh : &c->records.fresh, first, last, len);
+    pthread_mutex_unlock(&c->lock);
 }
 
 void compactor_note(struct compactor *c, enum rocks_family family, struct span key, uint64_t len)
 {
-    pthread_mutex_lock(&c->lock);
-    garbage_add(family == ROCKS_DATA ? &c->values.fresh : &c->records.fresh, key, key, len);
-    pthread_mutex_unlock(&c->lock);
+    note(c, family, key, key, len);
+}
+
+void compactor_note_range(struct compactor *c, enum rocks_family family, const struct key_range *r)
+{
+    note(c, family, buf_span(&r->first), buf_span(&r->last), r->len);
 }
 
 /* Adds the garbage of the last period to what is known, and returns its bytes. */
@@ -70,7 +57,7 @@ static uint64_t take_fresh(struct compactor *c, struct family *f)
 
     pthread_mutex_lock(&c->lock);
     len = f->fresh.len;
-    garbage_add(&f->known, buf_span(&f->fresh.first), buf_span(&f->fresh.last), len);
+    key_range_add(&f->known, buf_span(&f->fresh.first), buf_span(&f->fresh.last), len);
     f->fresh.len = 0;
     pthread_mutex_unlock(&c->lock);
     return len;
@@ -78,7 +65,7 @@ static uint64_t take_fresh(struct compactor *c, struct family *f)
 
 static bool is_worthwhile(struct compactor *c, struct family *f)
 {
-    const struct garbage *g = &f->known;
+    const struct key_range *g = &f->known;
     uint64_t growth = take_fresh(c, f);
 
     return g->len >= GARBAGE_LEN_MIN && growth <= g->len / GROWTH_PART &&
@@ -113,7 +100,7 @@ static int find_slice_end(struct compactor *c, const struct family *f, struct bu
 /* After an error or without room, the rest of the range stays for the next period. */
 static int tend(struct compactor *c, struct family *f, struct bg_step *step)
 {
-    struct garbage *g = &f->known;
+    struct key_range *g = &f->known;
     struct buf end = {0};
     int err;
 
@@ -173,10 +160,10 @@ void compactor_stop(struct compactor *c)
     if (c == NULL)
         return;
     bg_task_stop(&c->task);
-    garbage_fini(&c->values.fresh);
-    garbage_fini(&c->values.known);
-    garbage_fini(&c->records.fresh);
-    garbage_fini(&c->records.known);
+    key_range_fini(&c->values.fresh);
+    key_range_fini(&c->values.known);
+    key_range_fini(&c->records.fresh);
+    key_range_fini(&c->records.known);
     pthread_mutex_destroy(&c->lock);
     free(c);
 }

@@ -8,6 +8,7 @@
 
 #include "node/store/disk/reserve.h"
 #include "node/store/disk/rocks.h"
+#include "node/store/disk/rows/key_range.h"
 
 struct compactor;
 
@@ -17,5 +18,6 @@ int compactor_start(struct rocks *rocks, struct reserve *reserve, struct compact
 void compactor_stop(struct compactor *c);
 /* Notes that len bytes of a key in ROCKS_DATA or ROCKS_META are garbage. No I/O. Any thread. */
 void compactor_note(struct compactor *c, enum rocks_family family, struct span key, uint64_t len);
+void compactor_note_range(struct compactor *c, enum rocks_family family, const struct key_range *r);
 
 #endif

@@ -13,6 +13,8 @@
 #include "node/store/disk/plain_packs.h"
 #include "node/store/disk/reserve.h"
 #include "node/store/disk/rocks.h"
+#include "node/store/disk/rows/heirs.h"
+#include "node/store/disk/rows/where.h"
 #include "node/store/disk/sweeper.h"
 #include "node/store/disk/value_file.h"
 #include "node/store/disk/wal/wal_check.h"
@@ -20,14 +22,6 @@
 
 /* If a value is replaced this often while it is being read, something else is wrong. */
 #define GET_TRIES 100
-
-enum place { PLACE_NONE, PLACE_INLINE, PLACE_FILE };
-#define PLACE_LEN 1u /* bytes of an encoded place; the id follows */
-
-struct where {
-    enum place place;
-    uint64_t id;
-};
 
 struct disk {
     struct store base;
@@ -41,6 +35,7 @@ struct disk {
     struct reserve *reserve;
     struct flusher *flusher;
     struct compactor *compactor;
+    struct heirs *heirs;
     struct sweeper *sweeper;
     /* A write or sync failed, in the database or in a value file: all later ones fail as well. */
     atomic_bool broken;
@@ -77,8 +72,8 @@ static inline struct disk *disk_of(struct store *s)
 
 extern const struct store_ops disk_ops;
 
-/* Splits a row of the family meta into the place of the value and the record. 0 or -EBADMSG. */
-int where_decode(struct span meta, struct where *out, struct span *record);
+/* Adds a put's record, and its value if that is given. 0, or -ENOMEM and nothing is added. */
+int disk_add_rows(struct rocks_batch *batch, const struct store_put *p, struct where where);
 int disk_state_get(struct store *base, const char *name, struct buf *out);
 int disk_state_put(struct store *base, const char *name, struct span value);
 int disk_file_begin(struct store *base, uint64_t size, struct store_file **out);

@@ -25,6 +25,7 @@ void disk_close(struct store *base)
     bool all_synced;
     int err = 0;
 
+    heirs_stop(s->heirs);
     compactor_stop(s->compactor);
     if (s->flusher != NULL)
         (void)disk_blocks_flush(s); /* they were never promised to be durable */
@@ -403,6 +404,8 @@ static int open_locked(struct disk *s, bool *fresh, bool *distrusted, struct err
     ret = flusher_start(s->rocks, s->values, &s->flusher);
     if (ret == 0)
         ret = compactor_start(s->rocks, s->reserve, &s->compactor);
+    if (ret == 0)
+        ret = heirs_start(s, &s->heirs);
     return ret < 0 ? err_set(err, ret, "cannot start a thread: %s", strerror(-ret)) : 0;
 }
 

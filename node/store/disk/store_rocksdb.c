@@ -14,14 +14,9 @@
  *   DIR/db/features   the features in use        feature_file.c
  *   DIR/db            RocksDB, three families:   rocks.c
  *       state   the node's own values, "format", blocks (blocks.h) and expiries (expiries.h)
- *       meta    key -> where the value is (below), then the record. Listings and version reads
- *               need nothing else
- *       data    key -> u64 id, then the bytes of an inline value
- *
- *   where:  0           nowhere: tombstones and empty values
- *           1, u64 id   in data. Each value has a new id. So a reader, which reads record and value
- *                       at two moments, notices if they do not belong together, and reads again
- *           2, u64 id   in the file ID
+ *       meta    key -> where the value is (rows/where.h), then the record. Listings and version
+ *               reads need nothing else
+ *       data    a row for each small value: u64 id, then the bytes
  */
 #include "node/store/disk/store_disk.h"
 
@@ -36,6 +31,7 @@
 #include "common/base/minmax.h"
 #include "common/proto/key_class.h"
 #include "common/proto/record.h"
+#include "common/proto/trash/stating.h"
 #include "node/store/data_dir.h"
 #include "node/store/disk/blocks.h"
 #include "node/store/disk/expiries.h"
@@ -49,32 +45,6 @@
  */
 #define REFUSED_MAX 4u
 #define REOPEN_PART 8u /* of the reserve: enough to open the store, and for some deletes */
-
-/* --- where a value is ------------------------------------------------------------------ */
-
-static void where_encode(struct buf *out, struct where w)
-{
-    buf_u8(out, (uint8_t)w.place);
-    if (w.place != PLACE_NONE)
-        buf_u64(out, w.id);
-}
-
-/* A row without any record is damaged: it must not look like an absent key. */
-int where_decode(struct span meta, struct where *out, struct span *record)
-{
-    struct cursor c = cursor_of(meta);
-    struct where w = {.place = (enum place)cursor_u8(&c)};
-
-    if (w.place > PLACE_FILE)
-        return -EBADMSG;
-    if (w.place != PLACE_NONE)
-        w.id = cursor_u64(&c);
-    if (c.err < 0 || cursor_left(&c) == 0)
-        return -EBADMSG;
-    *out = w;
-    *record = cursor_bytes(&c, cursor_left(&c));
-    return 0;
-}
 
 /* --- reading --------------------------------------------------------------------------- */
 
@@ -123,7 +93,7 @@ static struct occupant occupant_of(struct span key, struct where where, struct s
     struct occupant o = {where, record.len, .expires_ns = expiry_of_stored(key, record)};
     struct record rec;
 
-    if (where.place == PLACE_INLINE && record_decode(record, key, &rec) == 0)
+    if (where_has_row(where) && record_decode(record, key, &rec) == 0)
         o.inline_len = rec.size;
     return o;
 }
@@ -197,25 +167,28 @@ static int disk_get_many(struct store *base, const struct span *keys, unsigned n
     return err;
 }
 
-/* -EAGAIN: the row is absent, or has another id than the record names. */
-static int take_inline(struct span row, uint64_t id, struct value *out)
+/* -EAGAIN: the row is absent, or has another value. */
+static int take_inline(struct span row, struct where where, struct value *out)
 {
-    struct cursor c = cursor_of(row);
+    struct span value;
+    int err = where_take_value(where, row, &value);
 
-    if (cursor_u64(&c) != id || c.err < 0)
-        return -EAGAIN;
-    return value_copy(cursor_bytes(&c, cursor_left(&c)), out);
+    return err < 0 ? err : value_copy(value, out);
 }
 
-static int get_inline(struct disk *s, struct span key, uint64_t id, struct value *out)
+static int get_inline(struct disk *s, struct span key, struct where where, struct value *out)
 {
-    struct rocks_slice data;
-    int err = rocks_get(s->rocks, ROCKS_DATA, key, &data);
+    struct rocks_slice data = ROCKS_SLICE_NONE;
+    struct buf scratch = {0};
+    struct span row;
+    int err = where_row(where, key, &scratch, &row);
 
-    if (err < 0)
-        return err;
-    err = take_inline(data.bytes, id, out);
+    if (err == 0)
+        err = rocks_get(s->rocks, ROCKS_DATA, row, &data);
+    if (err == 0)
+        err = take_inline(data.bytes, where, out);
     rocks_slice_fini(&data);
+    buf_fini(&scratch);
     return err;
 }
 
@@ -250,7 +223,7 @@ static int disk_get(struct store *base, struct span key, bool want_value, struct
         if (where.place == PLACE_FILE)
             err = get_file(s, where.id, &item.large);
         else
-            err = get_inline(s, key, where.id, &item.value);
+            err = get_inline(s, key, where, &item.value);
         if (err == -EAGAIN && where.place == before.place && where.id == before.id)
             err = -EBADMSG;
     }
@@ -289,36 +262,62 @@ int disk_write(struct disk *s, struct rocks_batch *batch)
     return err == -EDQUOT ? -ENOSPC : err;
 }
 
+int disk_add_rows(struct rocks_batch *batch, const struct store_put *p, struct where where)
+{
+    struct buf head = {0}, scratch = {0};
+    struct span row = {0};
+    int err = p->value.len > 0 ? where_row(where, p->key, &scratch, &row) : 0;
+
+    where_encode(&head, where);
+    if (err == 0)
+        err = head.err;
+    if (err == 0)
+        rocks_batch_put(batch, ROCKS_META, p->key, buf_span(&head), p->record);
+    if (err == 0 && p->value.len > 0) /* the id follows the place */
+        rocks_batch_put(batch, ROCKS_DATA, row, span_of(head.data + 1, sizeof(where.id)), p->value);
+    buf_fini(&head);
+    buf_fini(&scratch);
+    return err;
+}
+
 /* Where a key's value is before and after a put. */
 struct move {
     struct occupant old;
     struct where now;
+    struct span old_row; /* empty: it had none, or the value stays with the key or an heir */
+    struct buf scratch;  /* for that */
 };
 
-/* Adds a key's rows of all families. 0, or -ENOMEM and nothing is added. */
-static int add_key(struct rocks_batch *batch, const struct store_put *p, struct move m)
-{
-    struct buf where = {0};
+/* The puts of one batch. */
+struct putting {
+    struct disk *s;
+    struct rocks_batch *batch;
+    bool is_essential;
+    bool has_locked_heirs;
+    int err; /* the batch is incomplete, and must not be written */
+};
 
-    where_encode(&where, m.now);
-    if (where.err < 0 ||
-        expiries_change(batch, p->key, m.old.expires_ns, expiry_of_stored(p->key, p->record)) < 0) {
-        buf_fini(&where);
-        return -ENOMEM;
+static int load_old(struct putting *w, const struct store_put *p, struct move *m)
+{
+    int err = get_occupant(w->s, p->key, &m->old);
+
+    if (m->old.where.place == PLACE_INHERITED && !w->has_locked_heirs) {
+        heirs_lock(w->s->heirs);
+        w->has_locked_heirs = true;
+        err = get_occupant(w->s, p->key, &m->old);
     }
-    rocks_batch_put(batch, ROCKS_META, p->key, buf_span(&where), p->record);
-    if (m.now.place == PLACE_INLINE && !p->keep)
-        rocks_batch_put(batch, ROCKS_DATA, p->key,
-                        span_of(where.data + PLACE_LEN, where.len - PLACE_LEN), p->value);
-    else if (m.now.place != PLACE_INLINE && m.old.where.place == PLACE_INLINE)
-        rocks_batch_delete(batch, ROCKS_DATA, p->key);
-    buf_fini(&where);
-    return 0;
+    /* A damaged record is replaced as a whole. If it named a file, the next start sweeps that. */
+    if (err == -EBADMSG && !p->keep)
+        err = 0;
+    if (err == 0 && p->keep && m->old.record_len == 0)
+        err = -ENOENT;
+    if (err == 0 && !p->keep && where_has_row(m->old.where))
+        err = where_row(m->old.where, p->key, &m->scratch, &m->old_row);
+    return err == -EBADMSG && !p->keep ? 0 : err;
 }
 
-/* Admits a put and adds it to the batch. *m starts zeroed. */
-static int put_begin(struct disk *s, struct rocks_batch *batch, const struct store_put *p,
-                     bool is_essential, struct move *m)
+/* *m starts zeroed. */
+static int admit(struct putting *w, const struct store_put *p, struct move *m)
 {
     size_t room;
     int err;
@@ -326,31 +325,91 @@ static int put_begin(struct disk *s, struct rocks_batch *batch, const struct sto
     assert(p->value.len == 0 || (p->file == NULL && !p->keep));
     if (p->value.len > INLINE_VALUE_MAX)
         return -EFBIG;
-    err = get_occupant(s, p->key, &m->old);
-    /* A damaged record is replaced as a whole. If it named a file, the next start sweeps that. */
-    if (err == -EBADMSG && !p->keep)
-        err = 0;
-    if (err == 0 && p->keep && m->old.record_len == 0)
-        err = -ENOENT;
+    err = load_old(w, p, m);
     if (err < 0)
         return err;
     room = store_room_for(p, m->old.record_len);
-    if (room == 0 || is_essential)
-        reserve_yield(s->reserve);
-    else if (!reserve_admits(s->reserve, room, true))
+    if (room == 0 || w->is_essential)
+        reserve_yield(w->s->reserve);
+    else if (!reserve_admits(w->s->reserve, room, true))
         return -ENOSPC;
+    return 0;
+}
+
+static bool has_own_row(const struct move *m)
+{
+    return m->old_row.len > 0 && m->old.record_len > 0 && m->old.where.place != PLACE_INHERITED;
+}
+
+/* With a trash, an entry may have any row that the key has had. So a new one gets a new number. */
+static struct where place_value(struct disk *s, const struct store_put *p, const struct move *m)
+{
+    uint64_t id;
+
     if (p->keep)
-        m->now = m->old.where;
-    else if (p->file != NULL)
-        m->now = (struct where){PLACE_FILE, value_file_id(p->file)};
-    else if (p->value.len > 0)
-        m->now = (struct where){PLACE_INLINE, value_dir_next_id(s->values)};
-    return add_key(batch, p, *m);
+        return m->old.where;
+    if (p->file != NULL)
+        return (struct where){PLACE_FILE, .id = value_file_id(p->file)};
+    if (p->value.len == 0)
+        return (struct where){0};
+    id = value_dir_next_id(s->values);
+    if (has_own_row(m))
+        return (struct where){m->old.where.place, id, m->old.where.number};
+    if (feature_is_used(&s->base, FEATURE_TRASH) && key_has_removals(p->key))
+        return (struct where){PLACE_NUMBERED, id, .number = id};
+    return (struct where){PLACE_INLINE, .id = id};
+}
+
+static bool deletes_row(const struct move *m)
+{
+    return m->old_row.len > 0 &&
+           (m->now.place != m->old.where.place || m->now.number != m->old.where.number);
+}
+
+/* Adds a key's rows of all families. */
+static void add_key(struct putting *w, const struct store_put *p, const struct move *m)
+{
+    if (w->err == 0)
+        w->err = expiries_change(w->batch, p->key, m->old.expires_ns,
+                                 expiry_of_stored(p->key, p->record));
+    if (w->err == 0 && deletes_row(m))
+        rocks_batch_delete(w->batch, ROCKS_DATA, m->old_row);
+    if (w->err == 0)
+        w->err = disk_add_rows(w->batch, p, m->now);
+}
+
+static int bequeath(struct putting *w, const struct store_put *heir, struct move *from,
+                    struct move *m)
+{
+    int err = has_own_row(from) ? admit(w, heir, m) : -ENOENT;
+
+    assert(heir->value.len == 0 && feature_is_used(&w->s->base, FEATURE_TRASH));
+    if (err < 0)
+        return err;
+    m->now = from->old.where;
+    m->now.place = PLACE_INHERITED;
+    from->old_row = (struct span){0};
+    add_key(w, heir, m);
+    return 0;
+}
+
+/* Admits a put and adds it to the batch. m[1] is for its heir. */
+static void put_begin(struct putting *w, struct store_put *p, struct move m[2])
+{
+    p->err = admit(w, p, m);
+    if (p->heir != NULL)
+        p->heir->err = p->err < 0 ? p->err : bequeath(w, p->heir, &m[0], &m[1]);
+    if (p->err < 0)
+        return;
+    m->now = place_value(w->s, p, m);
+    add_key(w, p, m);
 }
 
 /* err: the result of writing the batch. */
-static void put_end(struct disk *s, struct store_put *p, struct move m, int err)
+static void put_end(struct disk *s, struct store_put *p, const struct move *m, int err)
 {
+    if (p == NULL || p->err < 0)
+        return;
     p->err = err;
     if (err < 0 && err != -ENOMEM && p->file != NULL)
         disk_doubt_file(s, p->file, err);
@@ -358,30 +417,44 @@ static void put_end(struct disk *s, struct store_put *p, struct move m, int err)
         return;
     if (p->file != NULL)
         value_file_keep(p->file);
-    if (m.old.where.place == PLACE_INLINE && m.now.place != PLACE_INLINE)
+    if (deletes_row(m))
         atomic_store(&s->has_waste, true);
-    if (m.old.where.place == PLACE_INLINE && !p->keep)
-        compactor_note(s->compactor, ROCKS_DATA, p->key, m.old.inline_len);
-    if (m.old.where.place == PLACE_FILE && !p->keep)
-        forget_file(s, m.old.where.id);
+    if (m->old_row.len > 0)
+        compactor_note(s->compactor, ROCKS_DATA, m->old_row, m->old.inline_len);
+    if (m->old.where.place == PLACE_FILE && !p->keep)
+        forget_file(s, m->old.where.id);
+    if (m->now.place == PLACE_INHERITED)
+        heirs_note(s->heirs, p->key, p->record);
 }
 
 static void put_all(struct disk *s, struct store_put *const *puts, unsigned n, bool is_essential)
 {
-    struct move *moves = calloc(n, sizeof(*moves));
-    struct rocks_batch *batch = moves != NULL ? rocks_batch_new(s->rocks) : NULL;
+    struct move(*moves)[2] = calloc(n, sizeof(*moves));
+    struct putting w = {s, moves != NULL ? rocks_batch_new(s->rocks) : NULL,
+                        .is_essential = is_essential};
 
-    for (unsigned i = 0; i < n; i++)
-        puts[i]->err =
-            batch != NULL ? put_begin(s, batch, puts[i], is_essential, &moves[i]) : -ENOMEM;
-    if (batch != NULL && !rocks_batch_is_empty(batch)) {
-        int err = disk_write_after_blocks(s, batch);
-
-        for (unsigned i = 0; i < n; i++)
-            if (puts[i]->err == 0)
-                put_end(s, puts[i], moves[i], err);
+    if (w.batch == NULL) {
+        for (unsigned i = 0; i < n; i++) {
+            puts[i]->err = -ENOMEM;
+            if (puts[i]->heir != NULL)
+                puts[i]->heir->err = -ENOMEM;
+        }
+        free(moves);
+        return;
     }
-    rocks_batch_free(batch);
+    for (unsigned i = 0; i < n; i++)
+        put_begin(&w, puts[i], moves[i]);
+    if (w.err == 0 && !rocks_batch_is_empty(w.batch))
+        w.err = disk_write_after_blocks(s, w.batch);
+    if (w.has_locked_heirs)
+        heirs_unlock(s->heirs);
+    for (unsigned i = 0; i < n; i++) {
+        put_end(s, puts[i], &moves[i][0], w.err);
+        put_end(s, puts[i]->heir, &moves[i][1], w.err);
+        buf_fini(&moves[i][0].scratch);
+        buf_fini(&moves[i][1].scratch);
+    }
+    rocks_batch_free(w.batch);
     free(moves);
 }
 
@@ -408,21 +481,32 @@ static bool disk_reserve_lends(struct store *base, uint64_t len, struct reserve_
 static int disk_put(struct store *base, struct span key, struct span record, struct span value,
                     struct store_file *file, bool keep)
 {
-    struct store_put put = {key, record, value, file, keep, 0}, *puts = &put;
+    struct store_put put = {key, record, value, file, .keep = keep}, *puts = &put;
 
     disk_put_many(base, &puts, 1);
     return put.err;
 }
 
-static int disk_drop_many(struct store *base, const struct span *keys, unsigned n)
+/* Deletes a key's rows of all families, and sets *row to that of its value, if it has one. */
+static int add_drop(struct rocks_batch *batch, struct span key, const struct occupant *old,
+                    struct buf *scratch, struct span *row)
 {
-    struct disk *s = disk_of(base);
-    struct occupant old[STORE_DROP_MAX] = {{.record_len = 0}};
-    struct rocks_batch *batch;
-    int err;
+    int err = where_has_row(old->where) ? where_row(old->where, key, scratch, row) : 0;
 
-    assert(n <= STORE_DROP_MAX);
-    err = get_occupants(s, keys, n, old);
+    rocks_batch_delete(batch, ROCKS_META, key);
+    if (row->len > 0)
+        rocks_batch_delete(batch, ROCKS_DATA, *row);
+    return err == -ENOMEM ? err : expiries_change(batch, key, old->expires_ns, 0);
+}
+
+static int drop_all(struct disk *s, const struct span *keys, unsigned n)
+{
+    struct occupant old[STORE_DROP_MAX] = {{.record_len = 0}};
+    struct key_range rows = {0};
+    struct buf scratch = {0};
+    struct rocks_batch *batch;
+    int err = get_occupants(s, keys, n, old);
+
     if (err < 0)
         return err;
     reserve_yield(s->reserve);
@@ -430,20 +514,42 @@ static int disk_drop_many(struct store *base, const struct span *keys, unsigned 
     if (batch == NULL)
         return -ENOMEM;
     for (unsigned i = 0; err == 0 && i < n; i++) {
-        rocks_batch_delete(batch, ROCKS_META, keys[i]);
-        if (old[i].where.place == PLACE_INLINE)
-            rocks_batch_delete(batch, ROCKS_DATA, keys[i]);
-        err = expiries_change(batch, keys[i], old[i].expires_ns, 0);
+        struct span row = {0};
+
+        err = add_drop(batch, keys[i], &old[i], &scratch, &row);
+        key_range_add(&rows, row, row, old[i].inline_len);
     }
     if (err == 0)
         err = disk_write(s, batch);
     rocks_batch_free(batch);
+    if (err == 0)
+        compactor_note_range(s->compactor, ROCKS_DATA, &rows);
     for (unsigned i = 0; err == 0 && i < n; i++) {
         compactor_note(s->compactor, ROCKS_META, keys[i], keys[i].len + old[i].record_len);
-        compactor_note(s->compactor, ROCKS_DATA, keys[i], old[i].inline_len);
+        if (old[i].where.place == PLACE_INHERITED) /* it is not in the range that eviction compacts */
+            atomic_store(&s->has_waste, true);
         if (old[i].where.place == PLACE_FILE)
             forget_file(s, old[i].where.id);
     }
+    key_range_fini(&rows);
+    buf_fini(&scratch);
+    return err;
+}
+
+static int disk_drop_many(struct store *base, const struct span *keys, unsigned n)
+{
+    struct disk *s = disk_of(base);
+    bool has_entry = false;
+    int err;
+
+    assert(n <= STORE_DROP_MAX);
+    for (unsigned i = 0; i < n; i++)
+        has_entry |= key_class_of(keys[i]) == KEY_TRASH;
+    if (has_entry)
+        heirs_lock(s->heirs);
+    err = drop_all(s, keys, n);
+    if (has_entry)
+        heirs_unlock(s->heirs);
     return err;
 }
 
@@ -596,8 +702,9 @@ static int disk_view_get(struct store *base, struct store_iter *view, struct spa
                          struct store_item *out)
 {
     struct store_item item = STORE_ITEM_NONE;
-    struct span meta = {0}, record = {0}, data = {0};
+    struct span meta = {0}, record = {0}, row = {0}, data = {0};
     struct where where = {0};
+    struct buf scratch = {0};
     int err = seek_row(view->it, key, &meta);
 
     if (err == 0 && meta.data != NULL)
@@ -605,11 +712,12 @@ static int disk_view_get(struct store *base, struct store_iter *view, struct spa
     buf_add_span(&item.record, record);
     if (err == 0)
         err = item.record.err;
-    if (err == 0 && where.place == PLACE_INLINE)
-        err = seek_row(view->data, key, &data);
+    if (err == 0 && where_has_row(where) && (err = where_row(where, key, &scratch, &row)) == 0)
+        err = seek_row(view->data, row, &data);
+    buf_fini(&scratch);
     if (err == 0 && where.place != PLACE_NONE)
         err = where.place == PLACE_FILE ? get_file(disk_of(base), where.id, &item.large)
-                                        : take_inline(data, where.id, &item.value);
+                                        : take_inline(data, where, &item.value);
     if (err < 0)
         store_item_fini(&item);
     else
@@ -911,4 +1019,5 @@ const struct store_ops disk_ops = {
     .stuck = disk_stuck,
     .close = disk_close,
     .kind = "rocksdb",
+    .has_heirs = true,
 };

@@ -249,7 +249,7 @@ static void disk_put_many(struct store *s, struct store_put *const *puts, unsign
 static int disk_put(struct store *s, struct span key, struct span record, struct span value,
                     struct store_file *file, bool keep)
 {
-    struct store_put p = {key, record, value, file, keep, 0};
+    struct store_put p = {key, record, value, file, .keep = keep};
 
     disk_put_many(s, (struct store_put *[]){&p}, 1);
     return p.err;
