@@ -74,13 +74,15 @@ def test_every_client_sees_what_the_holder_has_closed(cluster, a, b, mount):
         (mount.path / d).mkdir()
         (mount.path / d / "f").write_bytes(b"old")
         assert contents(b.path / d) == contents(mount.path / d) == {"f": b"old"}
+        barrier(mount.path / d)  # a mount stores a directory's new time late, and that would flush the holder
         here = hold(a, d)
-        for name in "f", "new":
-            (here / name).write_bytes(b"closed")
+        (here / "f").write_bytes(b"closed")
         assert peek(cluster, f"{d}/f") == b"old", d
+        (here / "new").write_bytes(b"closed")
         assert read(d) == b"closed", d
         (b.path / d / "f").write_bytes(b"the reply")
         assert (here / "f").read_bytes() == b"the reply", d
+        barrier(here)
     assert_no_conflicts(a, b)
 
 
