@@ -32,6 +32,15 @@ def test_a_new_cluster_keeps_a_day_also_on_a_new_disk(cluster):
     assert run(cluster, "status")["trash"]["keep_s"] == cluster.metric(2, "kvfs_trash_keep_seconds") == DAY
 
 
+def test_a_node_that_has_taken_the_default_from_a_peer_knows_its_reach_after_a_restart(cluster):
+    begins_us = cluster.status(1)["trash"]["horizon_us"]
+    cluster.replace_disk(2)
+    cluster.stop(1, 2, 3)
+    cluster.start(2, wait=False)
+    cluster.wait_logged(2, "listening")
+    assert cluster.status(2)["trash"]["horizon_us"] >= begins_us > 1
+
+
 def test_an_upgraded_cluster_waits_for_a_choice_that_all_nodes_can_follow(make_cluster):
     cluster = make_cluster(trash=False)
     discard(cluster, "before")

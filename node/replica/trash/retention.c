@@ -366,6 +366,8 @@ int retention_hear(struct retention *t, const struct answer *hello, bool is_new)
         t->knows_old_peer = true;
         err = unfound_locked(t);
     } else if (serial == TRASH_SERIAL_OF_NEW && !t->knows_old_peer) {
+        /* A later raise may not be durable, and a restart would then claim all time. */
+        of_new.horizon_us = max_u64(of_new.horizon_us, horizon_us);
         err = install_locked(t, &of_new);
     }
     pthread_mutex_unlock(&t->change_lock);
