@@ -99,10 +99,13 @@ static bool overwrite(struct program *p, struct key key, enum name name, struct 
 /* Only a directory in which the mount has worked is delegated, so that its removals are deferred. */
 static bool warm(const struct undoing *u, const struct round *r, struct program *p)
 {
-    for (unsigned n = 0; n < N_WARMINGS && mode_is_write_behind(p->session->seat->mode); n++)
-        if (!succeeded(p, do_mkdir(p, path_in(u, r, "/work").text)) ||
-            !succeeded(p, do_remove(p, path_in(u, r, "/work/").text)))
+    for (unsigned n = 0; n < N_WARMINGS && mode_is_write_behind(p->session->seat->mode); n++) {
+        struct key work = key_of("%s%u", path_in(u, r, "/work").text, n);
+
+        if (!succeeded(p, do_mkdir(p, work.text)) ||
+            !succeeded(p, do_remove(p, key_of("%s/", work.text).text)))
             return false;
+    }
     return true;
 }
 
@@ -113,13 +116,17 @@ static bool change_files(struct undoing *u, struct round *r, struct program *p)
             return false;
         r->note.certain = r->note.begun;
     }
-    if (!warm(u, r, p))
+    /* It comes first, since a rename into a delegation flushes. */
+    if (!succeeded(p,
+                   do_rename(p, path_in(u, r, "-outside").text, path_in(u, r, "/moved").text, 0)) ||
+        !warm(u, r, p))
         return false;
-    for (enum name n = SMALL; n <= LINKED; n++)
-        if (chance(500) && !overwrite(p, path_in(u, r, names[n]), n, &r->files[n]))
+    for (enum name n = LINKED + 1;
+         n-- > SMALL;) /* so that the last may share its removal's batch */
+        if (chance(n == SMALL ? 800 : 500) &&
+            !overwrite(p, path_in(u, r, names[n]), n, &r->files[n]))
             return false;
-    return succeeded(p,
-                     do_rename(p, path_in(u, r, "-outside").text, path_in(u, r, "/moved").text, 0));
+    return true;
 }
 
 static void destroy(struct undoing *u, struct round *r, struct program *p)
