@@ -149,6 +149,8 @@ int mounted_find(const char *path, struct mounted *out, struct err *err)
             out->key.len--;
         return 1;
     }
+    if (rc == -EINVAL && strstr(path + len, "%00key") != NULL)
+        return err_set(err, rc, "a file named %%00key has its directory's path, so name that");
     if (rc == -ENODATA || rc == -EOPNOTSUPP)
         return err_set(err, rc,
                        "its mount tells no key for it, as in a snapshot, or before an upgrade");

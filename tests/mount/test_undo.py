@@ -180,6 +180,12 @@ def test_of_a_file_and_a_directory_of_one_name_the_later_comes_back(cluster, mou
     assert keys_of(cluster, "d") == ["d/", "d/a/", "d/a/f", "d/b"]
 
 
+def test_a_file_beside_a_directory_of_its_name_is_refused_with_the_cause(cluster, mount):
+    for key in "a", "a/b":
+        cluster.http("PUT", f"/kv/{key}", b"v")
+    assert b"has its directory's path" in kvctl(cluster, "undo", mount.path / "a/%00key", code=1).stderr
+
+
 def test_a_committed_journal_stays_deleted(cluster, mount):
     (mount.path / "app").mkdir()
     database = sqlite3.connect(mount.path / "app/db", isolation_level=None)
