@@ -145,6 +145,7 @@ static void join_part(struct run_part *to, struct run_part *from)
         to->n_kept += from->n_kept;
         to->n_bytes += from->n_bytes;
         to->n_doubtful += from->n_doubtful;
+        to->n_linked += from->n_linked;
         to->first_us = min_u64(to->first_us, from->first_us);
         to->last_us = max_u64(to->last_us, from->last_us);
         narrow(&to->shared, buf_span(&from->shared));
@@ -205,6 +206,7 @@ int runs_add(struct runs *r, const struct trash_event *e)
                               .n_kept = e->fate == TRASH_KEPT,
                               .n_bytes = e->fate == TRASH_KEPT ? e->entry->size : 0,
                               .n_doubtful = removal_is_in_doubt(e, &shown),
+                              .n_linked = e->group != 0,
                               .first_us = e->time_us,
                               .last_us = e->time_us};
     if (buf_set(&part->shared, e->name) == 0 &&
@@ -355,6 +357,7 @@ void removal_json(struct json *j, const struct trash_event *e, const struct run_
     json_field_key(j, "key", e->name);
     if (e->entry != NULL && e->entry->to.len > 0)
         json_field_key(j, "to", key_placed_as(e->entry->to));
+    field_flag(j, "linked", e->group != 0);
     field_flag(j, "doubtful", removal_is_in_doubt(e, &own));
     json_end(j, '}');
 }
@@ -376,6 +379,7 @@ void run_json(struct json *j, const struct run *run, enum removal_kind kind, con
     field_number(j, "keys", part->n_keys);
     field_number(j, "kept_keys", part->n_kept);
     field_number(j, "doubtful_keys", part->n_doubtful);
+    field_number(j, "linked_keys", part->n_linked);
     if (undo != NULL)
         field_text(j, "restore", undo);
     json_end(j, '}');

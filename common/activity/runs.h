@@ -31,6 +31,7 @@ struct run_part {
     uint64_t n_keys;
     uint64_t n_kept, n_bytes; /* those with contents */
     uint64_t n_doubtful;      /* see removal_is_in_doubt() */
+    uint64_t n_linked;        /* of files with hard links, whose name may be a former one */
     uint64_t first_us, last_us;
     struct buf shared; /* the only name, or else the deepest directory that has them all */
     struct buf to;     /* the same for the new names of renames */

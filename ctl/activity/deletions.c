@@ -33,7 +33,7 @@ struct inquiry {
     struct ctl *ctl;
     struct span path;
     uint64_t since_us;
-    bool lists;
+    bool lists, has_quorum;
     struct runs runs;
     struct buf lines;         /* of struct line, oldest first */
     struct buf listed, texts; /* the first of struct listed, likewise */
@@ -83,9 +83,9 @@ static const struct run_part *part_of(const struct line *l)
 
 static int keep_for_list(struct inquiry *q, const struct trash_event *e)
 {
-    struct listed l = {
-        {e->fate, .removal = e->removal, .time_us = e->time_us, .is_doubtful = e->is_doubtful},
-        q->texts.len};
+    struct listed l = {{e->fate, .group = e->group, .removal = e->removal, .time_us = e->time_us,
+                        .is_doubtful = e->is_doubtful},
+                       q->texts.len};
 
     buf_bytes16(&q->texts, e->name);
     buf_bytes16(&q->texts, e->entry != NULL ? e->entry->to : (struct span){0});
@@ -108,8 +108,18 @@ static struct trash_event event_of(const struct inquiry *q, const struct listed 
     return e;
 }
 
-/* The trash needs no quorum, so what any node has is shown. */
-static int scan(struct inquiry *q, struct span prefix, enum trash_extent extent, struct err *err)
+static bool overwrites(const struct trash_event *e, const struct record *file)
+{
+    return e->removal.kind == REMOVAL_OVERWRITTEN && e->entry != NULL && e->entry->has_record &&
+           e->entry->rec.rdev == file->rdev;
+}
+
+/*
+ * The trash needs no quorum, so what any node has is shown. Unless `linked` is NULL, that is only
+ * the overwrites of this file, under the path's name.
+ */
+static int scan(struct inquiry *q, struct span prefix, enum trash_extent extent,
+                const struct record *linked, struct err *err)
 {
     struct trash_scan *s = trash_scan_new(&(struct trash_query){
         prefix, .extent = extent, .since_us = q->since_us, .accepts_partial = true});
@@ -117,8 +127,13 @@ static int scan(struct inquiry *q, struct span prefix, enum trash_extent extent,
     int rc = s != NULL ? 0 : -ENOMEM;
 
     while (rc == 0 && (rc = cluster_next_removal(q->ctl->cluster, s, NULL, &e, err)) == 1) {
-        bool is_shown = removal_is_shown(&e, trash_scan_reach(s));
+        bool is_shown =
+            removal_is_shown(&e, trash_scan_reach(s)) && (linked == NULL || overwrites(&e, linked));
 
+        if (linked != NULL) {
+            e.name = q->path;
+            e.group = 0;
+        }
         rc = is_shown ? runs_add(&q->runs, &e) : 0;
         if (rc == 0 && is_shown && q->lists)
             rc = keep_for_list(q, &e);
@@ -135,6 +150,24 @@ static int scan(struct inquiry *q, struct span prefix, enum trash_extent extent,
     return rc;
 }
 
+/* An overwrite is stated at the file's home. Without a quorum or the right, that is not known. */
+static int scan_home(struct inquiry *q, struct err *err)
+{
+    struct read_args args = {.key = q->path, .is_passive = true};
+    struct read_result res = {0};
+    int rc = 0;
+
+    if (q->has_quorum && cluster_read(q->ctl->cluster, &args, NULL, &res) == 0 &&
+        res.rec.rec.links.group != 0) {
+        struct span home = key_placed_as(read_result_key(&res, q->path));
+
+        if (!span_eq(home, q->path))
+            rc = scan(q, home, TRASH_OF_NAME, &res.rec.rec, err);
+    }
+    read_result_fini(&res);
+    return rc;
+}
+
 /* A path without its slash is a file or a directory. A token for the latter lacks the former. */
 static int scan_path(struct inquiry *q, struct err *err)
 {
@@ -142,13 +175,15 @@ static int scan_path(struct inquiry *q, struct err *err)
     int rc;
 
     if (q->path.len == 0 || key_is_marker(q->path))
-        return scan(q, q->path, TRASH_OF_PREFIX, err);
+        return scan(q, q->path, TRASH_OF_PREFIX, NULL, err);
     buf_add_span(&dir, q->path);
     buf_u8(&dir, '/');
-    rc = dir.err < 0 ? dir.err : scan(q, q->path, TRASH_OF_NAME, err);
+    rc = dir.err < 0 ? dir.err : scan(q, q->path, TRASH_OF_NAME, NULL, err);
+    if (rc == 0)
+        rc = scan_home(q, err);
     if (rc == 0 || rc == -EACCES) {
         *err = (struct err){0};
-        rc = scan(q, buf_span(&dir), TRASH_OF_PREFIX, err);
+        rc = scan(q, buf_span(&dir), TRASH_OF_PREFIX, NULL, err);
     }
     buf_fini(&dir);
     return rc;
@@ -247,6 +282,8 @@ static void end_row(struct inquiry *q, struct table *t, const struct run_author 
     buf_add_span(&what, name);
     buf_add_str(&what, to.len > 0 ? " to " : "");
     buf_add_span(&what, to);
+    if (part->n_linked > 0)
+        buf_add_str(&what, part->n_keys > 1 ? " or hard links of them" : " or a hard link of it");
     if (a->who.program[0] != '\0')
         buf_addf(&what, ", by %s", a->who.program);
     buf_add_str(&what, part->n_doubtful > 0 ? " (?)" : "");
@@ -258,7 +295,7 @@ static void end_row(struct inquiry *q, struct table *t, const struct run_author 
 static void add_event(struct inquiry *q, struct table *t, const struct trash_event *e)
 {
     const struct run_author *author = runs_find(&q->runs, e)->author;
-    struct run_part part = {.n_keys = 1};
+    struct run_part part = {.n_keys = 1, .n_linked = e->group != 0};
     struct run_author own;
 
     run_author_of(e, &own);
@@ -354,6 +391,7 @@ static int inquire(struct inquiry *q, const char *since, int64_t seconds, struct
     const char *shown = since != NULL ? since : SINCE_DEFAULT;
     int rc = ctl_connect(q->ctl, err);
 
+    q->has_quorum = rc == 0;
     if (rc == -EHOSTDOWN && q->ctl->cluster != NULL) /* there is no quorum */
         *err = (struct err){0};
     else if (rc != 0)

@@ -11,7 +11,8 @@ import { folderOf, TRASH, urlOf } from "./places.js";
  * @typedef {import("./format.js").Bytes} Bytes
  * @typedef {import("./activity.js").Actor & {last_time: string, action: string, uid: number?,
  *   program: string?, path?: string, path_base64?: string, to?: string, to_base64?: string,
- *   keys: number, kept_keys: number, doubtful_keys: number, restore?: string}} Run
+ *   keys: number, kept_keys: number, doubtful_keys: number, linked_keys: number,
+ *   restore?: string}} Run
  * @typedef {{runs: Run[], older_runs: number, logs_begin: string, lost_entries: number,
  *   unnamed_keys: number, absent: string[]}} Deletions
  */
@@ -44,9 +45,10 @@ function pathLink(path) {
 }
 
 /** @param {Run} run */
-function whatOf({ action, keys, kept_keys: kept, doubtful_keys: doubtful }) {
+function whatOf({ action, keys, kept_keys: kept, doubtful_keys: doubtful, linked_keys: linked }) {
   const hasContents = action !== "renamed" && action !== "expired";
   const notes = [hasContents && kept < keys && `${format.number(kept)} with contents`,
+    linked > 0 && `${format.number(linked)} perhaps by another hard link`,
     doubtful > 0 && `${format.number(doubtful)} unconfirmed`].filter(Boolean).join(", ");
   return `${format.sentence(action)} ${format.count(keys, "key")}${notes && ` (${notes})`}`;
 }

@@ -301,3 +301,15 @@ def test_the_mount_shows_users_only_their_own_activity(make_mount):
             own = activity()
         assert [f["path"] for f in own["open_files"]] == ["theirs"]
         assert {p["uid"] for p in own["processes"]} == {1234}
+
+
+def test_the_overwrite_of_a_linked_file_is_found_by_its_present_name(cluster, mount_as):
+    top = mount_as("one").path
+    (top / "live").write_text("old")
+    os.link(top / "live", top / "backup")
+    (top / "backup").unlink()
+    (top / "live").write_text("new")
+    assert events(cluster, "action", "key", "linked") == [("deleted", "backup", False), ("overwrote", "backup", True)]
+    assert "overwrote backup or a hard link of it" in kvctl(cluster, "deletions", text=True).stdout
+    [found] = ask(cluster, "deletions", "--list", "--path", "live")["events"]
+    assert (found["action"], found["key"], found["linked"]) == ("overwrote", "live", False)
