@@ -12,6 +12,7 @@ import pytest
 
 from clusters.keys import put_each
 from clusters.s3 import SecuredS3
+from features.trash_tokens import token_with_trash
 from features.trees import described, fill
 from host.users import acting_as
 from features.writebehind import WARM, workplace
@@ -206,16 +207,12 @@ def test_a_token_sees_only_its_prefix_and_nothing_older_than_itself(cluster):
         done = kvctl(cluster, "--json", "--token-file", token, "deletions", "--list", "--path", "team/")
         return {event["key"] for event in json.loads(done.stdout)["events"]}
 
-    def delete_anew():
-        put_each(cluster, "team/new", "elsewhere")
-        delete("team/new", "elsewhere")
-        return seen()
-
-    put_each(cluster, "team/stays", "team/former")
+    put_each(cluster, "team/stays", "team/former", "team/new", "elsewhere")
     delete("team/former")
     token = cluster.dir / "team.token"
-    token.write_bytes(kvctl(cluster, "token", "create", "team", "--prefix", "team/").stdout)
-    soon(delete_anew, {"team/new"})  # a token's time of creation has whole seconds
+    token.write_text(token_with_trash(cluster, "team", "--prefix", "team/"))
+    delete("team/new", "elsewhere")
+    assert seen() == {"team/new"}
     kvctl(cluster, "--token-file", token, "deletions", "--path", "elsewhere", code=4)
 
 
