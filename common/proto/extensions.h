@@ -61,6 +61,8 @@ enum extension {
     /* To TRASH: when it begins for this token; up to how many KiB the node would keep contents. */
     EXT_TRASH_BEGINS,
     EXT_TRASH_ROOM,
+    EXT_HIDES_HOMES, /* to TRASH: it leaves out the internal homes, except ... */
+    EXT_TRASH_GROUP, /* ... that of this group, which the request names */
     N_EXTENSIONS,
 };
 

@@ -108,8 +108,12 @@ static struct trash_event event_of(const struct inquiry *q, const struct listed 
     return e;
 }
 
-static bool overwrites(const struct trash_event *e, const struct record *file)
+/* The scan of the path has shown those at the name itself. */
+static bool overwrites(const struct inquiry *q, const struct trash_event *e,
+                       const struct record *file)
 {
+    if (e->group == 0 && span_eq(e->name, q->path))
+        return false;
     return e->removal.kind == REMOVAL_OVERWRITTEN && e->entry != NULL && e->entry->has_record &&
            e->entry->rec.rdev == file->rdev;
 }
@@ -122,13 +126,14 @@ static int scan(struct inquiry *q, struct span prefix, enum trash_extent extent,
                 const struct record *linked, struct err *err)
 {
     struct trash_scan *s = trash_scan_new(&(struct trash_query){
-        prefix, .extent = extent, .since_us = q->since_us, .accepts_partial = true});
+        prefix, .extent = extent, .since_us = q->since_us, .accepts_partial = true,
+        .group = linked != NULL ? linked->links.group : 0});
     struct trash_event e;
     int rc = s != NULL ? 0 : -ENOMEM;
 
     while (rc == 0 && (rc = cluster_next_removal(q->ctl->cluster, s, NULL, &e, err)) == 1) {
-        bool is_shown =
-            removal_is_shown(&e, trash_scan_reach(s)) && (linked == NULL || overwrites(&e, linked));
+        bool is_shown = removal_is_shown(&e, trash_scan_reach(s)) &&
+                        (linked == NULL || overwrites(q, &e, linked));
 
         if (linked != NULL) {
             e.name = q->path;
@@ -142,6 +147,7 @@ static int scan(struct inquiry *q, struct span prefix, enum trash_extent extent,
         const struct trash_reach *reach = trash_scan_reach(s);
 
         q->reach.begins_us = max_u64(q->reach.begins_us, reach->begins_us);
+        q->reach.hides_homes |= reach->hides_homes;
         q->reach.n_damaged += reach->n_damaged;
         if (reach->absent.len > q->reach.absent.len)
             rc = buf_set(&q->reach.absent, buf_span(&reach->absent));
@@ -161,7 +167,7 @@ static int scan_home(struct inquiry *q, struct err *err)
         res.rec.rec.links.group != 0) {
         struct span home = key_placed_as(read_result_key(&res, q->path));
 
-        if (!span_eq(home, q->path))
+        if (!span_eq(home, q->path) || q->reach.hides_homes)
             rc = scan(q, home, TRASH_OF_NAME, &res.rec.rec, err);
     }
     read_result_fini(&res);

@@ -61,7 +61,7 @@ static int find_end(struct past *h, uint64_t number, struct linked_file *out)
     int rc;
 
     out->end.obstacle = OBSTACLE_MISSING;
-    rc = past_of_name(h, name, visit, &s);
+    rc = past_of_home(h, name, s.group, visit, &s);
     if (rc == 0 && out->end.obstacle == OBSTACLE_NONE)
         rc = past_read(h, name, 0, &successor);
     if (rc == 0 && record_is_live(&successor.rec.rec))

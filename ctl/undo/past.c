@@ -71,6 +71,7 @@ int past_scan(struct past *h, const struct trash_query *q, removal_fn *visit, vo
     do {
         rc = cluster_next_removal(h->cluster, s, NULL, &e, h->err);
         h->reach.begins_us = max_u64(h->reach.begins_us, reach->begins_us);
+        h->reach.hides_homes |= reach->hides_homes;
         h->reach.room = rc >= 0 ? reach->room : h->reach.room;
     } while (rc == 1 && (rc = visit(ctx, &e)) == 0);
     h->reach.n_damaged += reach->n_damaged;
@@ -80,11 +81,17 @@ int past_scan(struct past *h, const struct trash_query *q, removal_fn *visit, vo
     return rc;
 }
 
-int past_of_name(struct past *h, struct span name, removal_fn *visit, void *ctx)
+int past_of_home(struct past *h, struct span name, uint64_t group, removal_fn *visit, void *ctx)
 {
-    const struct trash_query q = {name, .extent = TRASH_OF_NAME, .is_thorough = true};
+    const struct trash_query q = {name, .extent = TRASH_OF_NAME, .is_thorough = true,
+                                  .group = group};
 
     return past_scan(h, &q, visit, ctx);
+}
+
+int past_of_name(struct past *h, struct span name, removal_fn *visit, void *ctx)
+{
+    return past_of_home(h, name, 0, visit, ctx);
 }
 
 /* --- one name --- */
@@ -110,6 +117,8 @@ static int visit_overwrite(void *walk, const struct trash_event *e)
     bool is_of_file = has_record ? e->entry->rec.rdev == w->live->rec.rec.rdev
                                  : e->group == 0 || e->group == w->live->rec.rec.links.group;
 
+    if (e->group == 0 && past_has_name(w->h, e->name)) /* the walk itself has it */
+        return 0;
     if (!is_of_file || (e->removal.kind != REMOVAL_OVERWRITTEN && e->removal.kind != REMOVAL_NONE))
         return 0;
     w->is_overwritten = true;
@@ -120,13 +129,14 @@ static int follow_link(struct walk *w)
 {
     uint64_t group = w->live->rec.rec.links.group;
     struct span home = key_placed_as(buf_span(&w->live->key));
+    bool is_hidden = w->h->reach.hides_homes && key_is_internal(buf_span(&w->live->key));
     int rc;
 
-    if (group == 0 || cut_row_is_denied(w->live) || past_has_name(w->h, home) ||
+    if (group == 0 || cut_row_is_denied(w->live) || (past_has_name(w->h, home) && !is_hidden) ||
         id_map_get(&w->followed, group) != 0 || id_map_get(&w->h->untouched, group) != 0)
         return 0;
     w->is_overwritten = false;
-    rc = past_of_name(w->h, home, visit_overwrite, w);
+    rc = past_of_home(w->h, home, group, visit_overwrite, w);
     return rc < 0 ? rc : id_map_set(w->is_overwritten ? &w->followed : &w->h->untouched, group, 1);
 }
 

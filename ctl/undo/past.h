@@ -24,7 +24,7 @@ typedef int removal_fn(void *ctx, const struct trash_event *e);
 struct past_visitor {
     /*
      * Gets a name's removals in the order of a scan. With follows_links, the overwrites of its file
-     * come last if that has its home beyond the path. `name` then differs from theirs.
+     * come last if its home is beyond the path, or hidden. `name` may then differ from theirs.
      */
     int (*on_removal)(void *ctx, struct span name, const struct trash_event *e);
     /* Follows them, also for a live name without any. live: NULL if it is absent. May be NULL. */
@@ -44,6 +44,8 @@ int past_walk(struct past *h, const struct past_visitor *v);
 int past_scan(struct past *h, const struct trash_query *q, removal_fn *visit, void *ctx);
 /* The same for all removals of one name and its internal homes. */
 int past_of_name(struct past *h, struct span name, removal_fn *visit, void *ctx);
+/* The same, which for a token with a prefix includes the home of this group. */
+int past_of_home(struct past *h, struct span name, uint64_t group, removal_fn *visit, void *ctx);
 
 /*
  * Replaces *out, which starts as {0}, by the present file of a name, as a cut would show it. Unless

@@ -88,7 +88,8 @@ static bool is_file_of_link(const struct inquiry *q, const struct trash_event *l
 /* Takes the earliest entry that fits, if there are several. */
 static int follow_link(struct inquiry *q, const struct trash_event *link, struct kept_file *out)
 {
-    struct trash_query query = {key_placed_as(link->entry->links.home), .extent = TRASH_OF_NAME};
+    struct trash_query query = {key_placed_as(link->entry->links.home), .extent = TRASH_OF_NAME,
+                                .group = link->entry->links.group};
     uint64_t found_us = UINT64_MAX;
     struct trash_scan *s;
     struct trash_event e;
@@ -215,11 +216,15 @@ int trash_find_dir(struct inquiry *q, struct span prefix, const struct span *lis
 
 int trash_find_entry(struct inquiry *q, struct span entry_key, struct record_copy *out)
 {
-    struct trash_query query = {key_placed_as(entry_key), .extent = TRASH_OF_NAME};
+    struct trash_place place = {0};
     struct trash_scan *s;
     struct trash_event e;
-    int got = inquiry_scan(q, query, &s);
+    int got;
 
+    if (!key_trash_place(entry_key, &place))
+        return 0;
+    got = inquiry_scan(
+        q, (struct trash_query){place.name, .extent = TRASH_OF_NAME, .group = place.group}, &s);
     while (got >= 0 && (got = inquiry_next(q, s, &e)) > 0 && !span_eq(e.entry_key, entry_key))
         continue;
     if (got > 0 && !has_usable_contents(q, &e))

@@ -14,6 +14,7 @@ from clusters.kvredis import RedisCluster
 from clusters.s3 import OpenS3, SecuredS3
 from features.offsite import keys_of, put, stored
 from features.quotas import set_quota
+from features.trash_tokens import token_with_trash
 from features.trees import asking, described, fill, refusal
 from features.writebehind import contents, workplace
 from kvctl import KVCTL, kvctl, run
@@ -330,6 +331,29 @@ class TestWithTokens:
         since = found["time"][:-4] + "Z"
         assert failures(cluster, team, "team", "--since", since) == {"team/early": "missing", "team/link": "denied"}
         assert keys_of(cluster, "team") == ["team/", "team/own"]
+
+    def team_token(self, cluster):
+        (path := cluster.dir / "team.token").write_text(token_with_trash(cluster, "team", "--prefix=team/"))
+        return f"--token-file={path}"
+
+    def test_a_later_token_learns_nothing_of_a_linked_file_that_was_moved_away(self, cluster, mount):
+        shell("mkdir -p team/d; echo secret > team/a; ln team/a team/d/b; mv team former; mkdir team", mount.path)
+        team = self.team_token(cluster)
+        shell("echo newer > former/a; rm -r former", mount.path)
+        assert [found["action"] for found in run(cluster, "deletions", "--path=team/")["runs"]].count("overwrote") == 1
+        assert run(cluster, team, "deletions", "--path=team/")["runs"] == []
+
+    def test_a_token_finds_the_versions_of_its_own_linked_files(self, cluster, mount, make_mount):
+        team = self.team_token(cluster)
+        shell("""mkdir -p team/{d,gone/d}; echo old | tee team/a team/gone/a; ln team/a team/d/b
+                 ln team/gone/{a,d/b}; echo new > team/d/b; rm -r team/gone""", mount.path)
+        for name in "team/a", "team/d/b":
+            assert [found["keys"] for found in run(cluster, team, "deletions", "--path", name)["runs"]] == [1]
+        own = make_mount("subdir=team", team.removeprefix("--").replace("-", "_", 1)).path
+        assert {path.read_text() for path in (own / ".kvfs/trash/gone").rglob("[ab]")} == {"old\n"}
+        undo(cluster, team, "team", "--all", "--overwritten")
+        for name in "a", "d/b", "gone/a", "gone/d/b":
+            assert cluster.http("GET", f"/kv/team/{name}").body == b"old\n", name
 
     def test_a_token_does_not_regain_a_linked_file_that_has_left_its_prefix(self, cluster, mount):
         path = cluster.dir / "team.token"

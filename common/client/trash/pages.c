@@ -185,6 +185,7 @@ static int take_page(struct trash_scan *s, struct source *from, const struct ask
     (void)extension_get(&res->answer->ext, EXT_TRASH_ROOM, &room_kib);
     if (room_kib <= s->reach.room >> 10)
         s->reach.room = room_kib << 10;
+    s->reach.hides_homes |= extension_is_set(&res->answer->ext, EXT_HIDES_HOMES);
     advance(s, from);
     return 0;
 }
@@ -235,6 +236,8 @@ static void ask(struct fetching *f, unsigned node)
     struct health_info info = health_get(client_health(c), node);
     struct window_slot *slot;
 
+    if (s->query.group != 0)
+        extension_require(&m.ext, EXT_TRASH_GROUP, s->query.group);
     if (info.release != RELEASE_UNKNOWN && !release_is_at_least(info.release, RELEASE(0, 12)))
         f->refusal = err_set(&f->job.why, -ENOMEDIUM, TRASH_IS_UNDECIDED);
     if (f->refusal < 0 || (!f->asks_down && !info.up && info.seen_us != 0)) {

@@ -39,6 +39,7 @@ struct trash_query {
     bool is_thorough;
     bool accepts_partial; /* go on although the nodes that respond do not cover the ring */
     uint32_t page_rows;   /* 0: as many as is efficient */
+    uint64_t group;       /* see trash_reach.hides_homes; 0: none */
 };
 
 enum trash_fate {
@@ -85,6 +86,7 @@ struct trash_reach {
     uint64_t room;      /* each would keep the contents of a further removal up to this size */
     struct buf absent;  /* the nodes that have failed to send a page, each by buf_u32() */
     uint64_t n_damaged; /* rows that could not be read */
+    bool hides_homes; /* the token has a prefix, and gets no internal home but the query's group */
 };
 
 struct trash_scan;

@@ -168,10 +168,32 @@ static int take_entry(struct walk *w)
 
 /* --- the walk --- */
 
-static bool has_entry(const struct walk *w)
+/*
+ * A home stays in its prefix after the file's names have left. Its group is all that a token needs
+ * to read it, and so must come from one of those names.
+ */
+static bool is_hidden(const struct walk *w, struct span key)
 {
-    return w->ops->iter_valid(w->entries) &&
-           span_has_prefix(w->ops->iter_key(w->entries), buf_span(&w->entries_prefix));
+    struct trash_place place;
+    uint64_t named = 0;
+
+    (void)extension_get(&w->a->request->ext, EXT_TRASH_GROUP, &named);
+    return w->page->hides_homes && key_trash_place(key, &place) && place.group != 0 &&
+           place.group != named;
+}
+
+/* Hidden entries are no steps, or the place at which a page ends would give them away. */
+static bool has_entry(struct walk *w)
+{
+    for (; w->ops->iter_valid(w->entries); w->ops->iter_next(w->entries)) {
+        struct span key = w->ops->iter_key(w->entries);
+
+        if (!span_has_prefix(key, buf_span(&w->entries_prefix)))
+            return false;
+        if (!is_hidden(w, key))
+            return true;
+    }
+    return false;
 }
 
 /* Sets name_row. */
@@ -254,6 +276,7 @@ int trash_page_make(const struct trash_page_args *a, struct trash_page *out)
     w.is_exact = prefix.len > 0 && prefix.data[prefix.len - 1] == 0;
     w.names_prefix.len -= w.is_exact;
     out->begins_us = retention_horizon_us(a->retention);
+    out->hides_homes = a->scope != NULL && a->scope->prefix_len > 0;
     out->room = retention_room(a->retention);
     w.since_us = max_u64(a->scope != NULL ? scope_trash_begins_us(a->scope) : 0, out->begins_us);
     if (out->begins_us != 0)

@@ -23,6 +23,7 @@ struct trash_page {
     struct buf next;    /* the position up to which it is complete; empty: the end */
     uint64_t begins_us; /* of what this token may see here; 0: the cluster has no trash yet */
     uint64_t room;      /* the largest contents that this node would keep now */
+    bool hides_homes;   /* see trash_reach */
 };
 
 /* Walks some thousand keys at most. Blocks on the disk. 0 or -errno. */
