@@ -14,8 +14,8 @@ LAYERS = {
     "common": ["base", "text", "host", "tls", "cli", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
                "proto/trash", "proto/encodings", "ring", "io", "transport",
                *CLIENT, "client", "lock", "keycache", "cluster", "activity", "status"],
-    "node": ["store", "store/disk/wal", "store/disk", "store/redis", "replica/durable", "replica/tables",
-             "replica/trash", "replica", "replica/snapshot",
+    "node": ["store", "store/disk/wal", "store/disk/rows", "store/disk", "store/redis", "replica/durable",
+             "replica/tables", "replica/trash", "replica", "replica/snapshot",
              "activity", "salvage", "repair", "upkeep", "status", "http", "page", "routes/trash", "routes",
              "s3/protocol", "s3/core", "s3/ops", "s3", ""],
     "fs": ["base", "space", "cache", "core", "file", "vfs", "lock", "ops", "process", ""],
@@ -48,7 +48,7 @@ def may_use(user, used):
         others = {"plugin": ["grpc", "host"], "provisioner": ["kube"], "volumes": ["kube", "provisioner"]}
         return used_folder in (folder, "base", *others.get(folder, []))
     if used_folder.startswith("store/"):  # only start-up chooses a backend
-        return folder in (used_folder, used_folder.removesuffix("/wal"), "")
+        return folder in (used_folder, re.sub("/(wal|rows)$", "", used_folder), "")
     return LAYERS[top].index(used_folder) <= LAYERS[top].index(folder)
 
 

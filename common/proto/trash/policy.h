@@ -5,9 +5,7 @@
 #ifndef KVFS_COMMON_PROTO_TRASH_POLICY_H
 #define KVFS_COMMON_PROTO_TRASH_POLICY_H
 
-#include "common/base/buf.h"
-
-#define TRASH_POLICY_KEY span_of("\0trash", 6)
+#include "common/proto/key_class.h"
 
 #define TRASH_KEEP_DEFAULT_US (86400 * UINT64_C(1000000))
 #define TRASH_KEEP_MIN_US UINT64_C(1000000)

@@ -13,7 +13,6 @@
 #include "node/store/disk/plain_packs.h"
 #include "node/store/disk/reserve.h"
 #include "node/store/disk/rocks.h"
-#include "node/store/disk/rows/heirs.h"
 #include "node/store/disk/rows/where.h"
 #include "node/store/disk/sweeper.h"
 #include "node/store/disk/value_file.h"
@@ -94,5 +93,19 @@ void disk_close(struct store *base);
 char *disk_path(const struct disk *s, const char *name);
 /* Allows compaction while there is room for it. Called when the store is opened, then by tend(). */
 void disk_tend_room(struct disk *s);
+
+/* --- the task that gives inherited values rows of their own (heirs.c) --- */
+
+/* Borrows the store, which is open, until heirs_stop(). 0 or -errno. */
+int heirs_start(struct disk *s, struct heirs **out);
+void heirs_cancel(struct heirs *h); /* lets no further step begin */
+void heirs_stop(struct heirs *h);   /* waits for the step under way; accepts NULL */
+
+/* Notes that this entry has inherited a value. No I/O. Any thread. */
+void heirs_note(struct heirs *h, struct span key, struct span record);
+
+/* Whoever changes an heir holds this from reading its place on. It may wait for the disk. */
+void heirs_lock(struct heirs *h);
+void heirs_unlock(struct heirs *h);
 
 #endif

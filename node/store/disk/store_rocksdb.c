@@ -526,7 +526,7 @@ static int drop_all(struct disk *s, const struct span *keys, unsigned n)
         compactor_note_range(s->compactor, ROCKS_DATA, &rows);
     for (unsigned i = 0; err == 0 && i < n; i++) {
         compactor_note(s->compactor, ROCKS_META, keys[i], keys[i].len + old[i].record_len);
-        if (old[i].where.place == PLACE_INHERITED) /* it is not in the range that eviction compacts */
+        if (old[i].where.place == PLACE_INHERITED) /* eviction compacts only the entries */
             atomic_store(&s->has_waste, true);
         if (old[i].where.place == PLACE_FILE)
             forget_file(s, old[i].where.id);

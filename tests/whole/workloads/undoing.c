@@ -121,8 +121,7 @@ static bool change_files(struct undoing *u, struct round *r, struct program *p)
                    do_rename(p, path_in(u, r, "-outside").text, path_in(u, r, "/moved").text, 0)) ||
         !warm(u, r, p))
         return false;
-    for (enum name n = LINKED + 1;
-         n-- > SMALL;) /* so that the last may share its removal's batch */
+    for (enum name n = LINKED + 1; n-- > SMALL;) /* the last may join its removal */
         if (chance(n == SMALL ? 800 : 500) &&
             !overwrite(p, path_in(u, r, names[n]), n, &r->files[n]))
             return false;

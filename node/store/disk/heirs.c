@@ -1,8 +1,13 @@
 /*
- * heirs.c - a *pass* walks the range of entries that have inherited since the last one, and after a
- * start all entries. It waits for a lull in the deletions, but not for ever.
+ * heirs.c - the task that gives inherited values rows of their own (docs/internals/trash.md).
+ *
+ * An entry of the trash first takes over its file's row, so that a deletion waits for no copy. But
+ * only a range of keys can be measured and compacted by itself, as df and eviction need.
+ *
+ * A *pass* walks the range of entries that have inherited since the last one, and after a start all
+ * entries. It waits for a lull in the deletions, but not for ever.
  */
-#include "node/store/disk/rows/heirs.h"
+#include "node/store/disk/store_disk.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -12,7 +17,6 @@
 #include "common/base/limits.h"
 #include "common/proto/trash/entry.h"
 #include "node/store/disk/rows/key_range.h"
-#include "node/store/disk/store_disk.h"
 #include "node/store/feature.h"
 
 #define MOVED_LEN_MIN 256U /* a shorter value takes less than its entry's record, and stays */
