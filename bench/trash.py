@@ -14,6 +14,7 @@ from postgres import copy_tree, install, pgbench, start_server, stop_server
 from ring_size import first_port, mounted_cluster
 from sandbox import expect, run
 from snapshots import kvctl
+from systems import fetch
 from trees import check_copy, make_source, rate
 from trial import UNLIMITED_S, Trial
 from unpack import FILES_PER_DIRECTORY
@@ -34,9 +35,22 @@ class Side:
     nodes: str  # how the names of their daemons and directories begin
 
 
+def is_copying(side: Side) -> bool:
+    return any(task["name"] == "trash-copy" and task["state"] != "idle"
+               for port in range(side.port, side.port + 3) for task in fetch(port, "/status")["tasks"])
+
+
+def take_turn(t: Trial, side: Side, work: Callable[[Trial, Side, int], Rates], n: int) -> Rates:
+    """The nodes' later copying must not fall into the other side's turn."""
+    rates = work(t, side, n)
+    while is_copying(side):
+        time.sleep(0.1)
+    return rates
+
+
 def compare(t: Trial, on: Side, off: Side, work: Callable[[Trial, Side, int], Rates]) -> None:
     """Takes turns, so that both see the same machine."""
-    turns = [{side: work(t, side, n) for side in (on, off)[::1 if n % 2 else -1]} for n in range(N_TURNS)]
+    turns = [{side: take_turn(t, side, work, n) for side in (on, off)[::1 if n % 2 else -1]} for n in range(N_TURNS)]
     for row in turns[0][on]:
         t.record(f"{row}: time", "x trash off", median(turn[off][row] / turn[on][row] for turn in turns))
 
@@ -88,21 +102,12 @@ def make_cold(t: Trial, side: Side) -> None:
     run(*kvctl(t, "wait", "repaired", config=side.config))
 
 
-def is_copying(t: Trial, side: Side) -> bool:
-    nodes = json.loads(run(*kvctl(t, "status", config=side.config)))["nodes"]
-    return any(task["name"] == "trash-copy" and task["state"] != "idle" for node in nodes for task in node["tasks"])
-
-
 def remove_cold(t: Trial, side: Side, turn: int) -> Rates:
-    """The nodes' later copying must not fall into the other side's turn."""
     run("sync", "--file-system", t.box.dir)
     for path in t.box.dir.glob(f"{side.nodes}*/**/*"):
         with suppress(FileNotFoundError, IsADirectoryError), open(path, "rb") as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    per_s, _ = rate(t, t.sizes.tree_files, "rm", "-r", side.mount / f"cold-{turn}")
-    while is_copying(t, side):
-        time.sleep(0.1)
-    return {"rm -r of cold 60 KiB files": per_s}
+    return {"rm -r of cold 60 KiB files": rate(t, t.sizes.tree_files, "rm", "-r", side.mount / f"cold-{turn}")[0]}
 
 
 def transactions(t: Trial, side: Side, _: int) -> Rates:
