@@ -185,7 +185,8 @@ static void note_proposal(const struct write_op *w)
     check_proposal(v);
     check_expiry(v);
     check_statement(v);
-    if (k->class == KEY_JOURNAL && is_live(v) && v->write_id != 0 && w->op.c->opts.seals == NULL)
+    if (k->class == KEY_JOURNAL && is_live(v) && v->write_id != 0 && w->op.c->opts.seals == NULL &&
+        !w->at.draft.same_value) /* as when a replay renews it */
         check_journal_owner(v);
 }
 

@@ -68,10 +68,12 @@ static void overwrite(struct files *f, unsigned i, struct program *p)
     int err;
 
     f->contents[i].is_overwritten = true;
+    c->written_us = VT_NEVER; /* the file is empty before the open has returned */
     err = do_open(p, name_of(f, i).text, O_WRONLY | O_TRUNC, &d);
-    if (!succeeded(p, err))
+    if (!succeeded(p, err)) {
+        c->written_us = 0;
         return;
-    c->written_us = VT_NEVER;
+    }
     if (chance(100))
         world_sleep(draw_scale(VT_MS, 2 * VT_S));
     err = write_change(&d, c, true);
