@@ -25,7 +25,8 @@
 #define BACKOFF_MAX_US 60000000U
 #define STEP_ROWS 4096U
 #define STEP_HEIRS 32U
-#define STEP_REST 2U         /* a step is followed by a pause of so many times its length */
+#define STEP_REST 2U         /* a step is followed by a pause of so many times its length, or ... */
+#define BUSY_REST 64U        /* ... this, if others have written since the last one */
 #define FLUSH_LEN (4U << 20) /* a pass that has copied so much writes it out, for df to count */
 
 struct heirs {
@@ -41,6 +42,7 @@ struct heirs {
     unsigned n_looks;
     struct key_range rest; /* of the pass under way */
     uint64_t copied_len;
+    uint64_t n_writes; /* the store's, after the last step */
 };
 
 void heirs_lock(struct heirs *h)
@@ -189,6 +191,7 @@ static int run(void *heirs, struct bg_step *step)
     struct heirs *h = heirs;
     uint64_t start_us = clock_now_us();
     enum bg_state state = h->rest.len == 0 ? begin_pass(h) : BG_UNCHANGED;
+    unsigned rest = h->s->n_writes != h->n_writes ? BUSY_REST : STEP_REST;
     int err;
 
     step->pause_us = state == BG_IDLE ? BG_UNTIL_WOKEN : LULL_US;
@@ -197,8 +200,9 @@ static int run(void *heirs, struct bg_step *step)
     if (!reserve_has_spare(h->s->reserve, 2 * (uint64_t)STEP_HEIRS * INLINE_VALUE_MAX))
         return BG_IDLE;
     err = copy_some(h, step);
+    h->n_writes = h->s->n_writes;
     if (err == 0)
-        step->pause_us = STEP_REST * (clock_now_us() - start_us);
+        step->pause_us = rest * (clock_now_us() - start_us);
     if (err == 0 && h->rest.len == 0 && h->copied_len >= FLUSH_LEN) {
         h->copied_len = 0;
         err = rocks_flush(h->s->rocks);
