@@ -96,7 +96,7 @@ static bool overwrite(struct program *p, struct key key, enum name name, struct 
     return succeeded(p, store(p, key, name, h->begun));
 }
 
-/* Only a directory in which the mount has worked is delegated, so that its removals are deferred. */
+/* Only a directory in which the mount has worked is delegated, and defers its removals. */
 static bool warm(const struct undoing *u, const struct round *r, struct program *p)
 {
     for (unsigned n = 0; n < N_WARMINGS && mode_is_write_behind(p->session->seat->mode); n++) {
