@@ -232,6 +232,12 @@ bool eviction_may_have_entries(struct eviction *e)
     return !f.is_counted || f.total.n > 0;
 }
 
+bool eviction_would_spend_reserve(struct eviction *e)
+{
+    return e->store->ops->reserve_is_at_stake != NULL &&
+           e->store->ops->reserve_is_at_stake(e->store);
+}
+
 /* True if eviction can still make room. */
 static bool has_trash(struct eviction *e)
 {

@@ -51,5 +51,6 @@ void eviction_count_as_free(struct eviction *e, struct store_stats *stats);
 uint64_t eviction_n_entries(struct eviction *e); /* an estimate */
 uint64_t eviction_tree_len(struct eviction *e);  /* likewise: of their trees, shared or not */
 bool eviction_may_have_entries(struct eviction *e);
+bool eviction_would_spend_reserve(struct eviction *e); /* see reserve_is_at_stake() */
 
 #endif

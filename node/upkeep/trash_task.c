@@ -109,6 +109,11 @@ int trash_task_step(struct trash_task *t, struct bg_step *step)
     bool is_asked = eviction_request(e)->asked != t->n_asked && t->err == 0;
     int result;
 
+    /* Whatever is filling the disk would take the reserve. A client's write evicts by itself. */
+    if (!is_asked && eviction_would_spend_reserve(e)) {
+        step->pause_us = LOOK_US;
+        return BG_UNCHANGED;
+    }
     if (is_asked || t->clock->mono_us(t->clock) >= t->look_us) {
         t->err = look(t, &step->why);
         t->look_us = t->clock->mono_us(t->clock) + LOOK_US;
