@@ -29,7 +29,9 @@ def calls_served(status_files):
 
 
 def rounds_sent(mount):
-    """Messages that nobody waits for share the request of a later one."""
+    """Messages that nobody waits for share the request of a later one.
+
+    The node's clock must stand still: after 20 ms it declines the rest of a batch, which is then sent again."""
     return mount_metric(mount, "kvfs_peer_http_requests_total")
 
 
@@ -95,7 +97,8 @@ def count_default(a):
         ("an exclusive create, link and unlink, as git stores an object", "git", store_object, 7),
     ):
         with t.claim(f"rounds of {what}: {rounds}"):
-            check_costs(each(rounds_sent, a / directory, operation), (40, rounds))
+            with c.clock_stopped():
+                check_costs(each(rounds_sent, a / directory, operation), (40, rounds))
             eq([name[:3] for name in os.listdir(a / directory)], NAMES)
 
     # The attributes of the root, and those that a lookup brings, expire within a second of the true clock.
@@ -163,7 +166,6 @@ def count_nocto(nocto):
     with t.claim("with nocto, reading what the mount has written costs no request"):
         check_costs(each(requests_sent, nocto / "written", read), (40, 0))
 
-    # A node declines the rest of a batch after 20 ms, and the mount then sends each of those messages alone.
     with t.claim("with nocto, a walk through 200 files takes fewer than 20 rounds"), c.clock_stopped():
         before = rounds_sent(nocto)
         eq({path.name: path.read_bytes() for path in (nocto / "walk").iterdir()}, WALKED)
