@@ -8,7 +8,7 @@ set -eu
 
 build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcurl4-openssl-dev libhiredis-dev libjansson-dev
        libgnutls28-dev libarchive-dev libexpat1-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount
-       libzstd-dev lowdown media-types)
+       libisal-dev libzstd-dev lowdown media-types)
 test=(libcmocka-dev python3 python3-pytest acl libcap2-bin openssl redis-server rsync xz-utils
       libnghttp2-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler python3-grpcio python3-protobuf)
 scripts=(python3-hypothesis python3-boto3 git iproute2 ed make patch sqlite3 vim-tiny openssh-client gocryptfs fuse-overlayfs
@@ -24,7 +24,8 @@ soak=(qemu-system-x86 qemu-user busybox-static cpio kmod
 # The services that these packages start. The tests run their own.
 services=(redis-server prometheus postgresql nginx smbd nmbd samba-ad-dc)
 programs=(cc meson ninja pkg-config curl fusermount3 pgrep pidwait findmnt)
-libraries=(expat fuse3 libarchive gnutls libcurl hiredis jansson libmicrohttpd libxxhash libzstd) # as pkg-config names them
+# As pkg-config names them.
+libraries=(expat fuse3 libarchive gnutls libcurl hiredis libisal jansson libmicrohttpd libxxhash libzstd)
 # The packages of Fedora and Arch, for each program or library whose name differs from one of them.
 declare -A elsewhere=(
     [cc]="gcc gcc" [ninja]="ninja-build ninja" [pkg-config]="pkgconf-pkg-config pkgconf" [fusermount3]="fuse3 fuse3"
@@ -33,7 +34,7 @@ declare -A elsewhere=(
     [libgnutls]="gnutls-devel gnutls" [libcurl]="libcurl-devel curl" [libhiredis]="hiredis-devel hiredis"
     [libjansson]="jansson-devel jansson" [libmicrohttpd]="libmicrohttpd-devel libmicrohttpd"
     [libxxhash]="xxhash-devel xxhash" [librocksdb]="rocksdb-devel rocksdb" [libcmocka]="libcmocka-devel cmocka"
-    [libzstd]="libzstd-devel zstd"
+    [libisal]="isa-l-devel isa-l" [libzstd]="libzstd-devel zstd"
     [mime.types]="mailcap mailcap" [awk]="gawk gawk" [python3]="python3 python" [pytest]="python3-pytest python-pytest"
     [redis-server]="valkey-compat-redis valkey" [setfacl]="acl acl" [setcap]="libcap libcap"
 )

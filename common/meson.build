@@ -298,6 +298,7 @@ common_lib = static_library('kvcommon',
   'status/hosts.c',
   'status/observe.c',
   'status/report.c',
+  'status/shards.c',
   'status/spare.c',
   include_directories: root,
   implicit_include_directories: false, # or <limits.h> would be ours

@@ -9,9 +9,11 @@ node_lib = static_library('kvnodecore',
   'store/memory_room.c',
   'store/placement.c',
   'store/set_aside.c',
+  'store/shard.c',
   'store/store.c',
   'store/store_memory.c',
   'store/watch.c',
+  'store/disk/block_pledges.c',
   'store/disk/block_queue.c',
   'store/disk/block_read.c',
   'store/disk/block_reclaim.c',
@@ -21,7 +23,7 @@ node_lib = static_library('kvnodecore',
   'store/disk/compactor.c',
   'store/disk/compress_setting.c',
   'store/disk/damaged_db.c',
-  'store/disk/doubt.c',
+  'store/disk/wal/doubt.c',
   'store/disk/expiries.c',
   'store/disk/feature_file.c',
   'store/disk/flusher.c',
@@ -38,6 +40,7 @@ node_lib = static_library('kvnodecore',
   'store/disk/sweeper.c',
   'store/disk/table_list.c',
   'store/disk/value_file.c',
+  'store/disk/whole_packs.c',
   'store/disk/wal/wal_check.c',
   'store/disk/wal/wal_files.c',
   'store/redis/parallel_put.c',
@@ -58,7 +61,12 @@ node_lib = static_library('kvnodecore',
   'store/redis/views.c',
   'replica/durable/incarnations.c',
   'replica/durable/marks.c',
+  'replica/durable/parity.c',
   'replica/durable/promises.c',
+  'replica/gather/gathering.c',
+  'replica/sharding/changes.c',
+  'replica/sharding/holders.c',
+  'replica/sharding/sharder.c',
   'replica/tables/buffer_pool.c',
   'replica/tables/changes.c',
   'replica/tables/damage.c',
@@ -264,8 +272,10 @@ node_lib = static_library('kvnodecore',
   'separation.c',
   'upgrade.c',
   page_files,
-  dependencies: [common, expat, hiredis.partial_dependency(compile_args: true), microhttpd])
-node_core = declare_dependency(link_with: node_lib, dependencies: [common, expat, hiredis, microhttpd, rocksdb])
+  dependencies: [common, expat, hiredis.partial_dependency(compile_args: true),
+                 isal.partial_dependency(compile_args: true), microhttpd])
+node_core = declare_dependency(link_with: node_lib,
+  dependencies: [common, expat, hiredis, isal, microhttpd, rocksdb])
 
 # libstdc++ must be a direct dependency. Otherwise a RocksDB that was built with jemalloc gets
 # jemalloc's operator new but libc's malloc_usable_size(), and crashes.
@@ -273,4 +283,5 @@ libstdcxx = '-Wl,--push-state,--no-as-needed,-l:libstdc++.so.6,--pop-state'
 
 kvnode = executable('kvnode', 'main.c',
   '../common/io/epoll_guard.c', # not in a library, where a sanitizer's epoll_wait() would displace it
-  link_with: node_lib, link_args: libstdcxx, dependencies: [linked['kvnode'], common, expat, microhttpd], install: true)
+  link_with: node_lib, link_args: libstdcxx, dependencies: [linked['kvnode'], common, expat, microhttpd], install: true,
+  install_rpath: kvnode_rpath)

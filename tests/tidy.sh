@@ -31,6 +31,7 @@ claim "only config*.c, json.c, saved.c, policy.c, common/status, kvctl, csi and 
 claim "only session.c includes nghttp2" "$(only_in 'nghttp2' 'csi/grpc/session\.c')"
 claim "only hash.c includes xxhash" "$(only_in 'xxhash' 'common/base/hash\.c')"
 claim "only compressed.c includes zstd" "$(only_in 'zstd' 'common/proto/encodings/compressed\.c')"
+claim "only shard.c includes ISA-L" "$(only_in 'isa-l' 'node/store/shard\.c')"
 claim "only xml_read.c includes expat" "$(only_in 'expat' 'node/s3/protocol/xml_read\.c')"
 claim "libarchive is private to ctl/archive" "$(only_in 'archive' 'ctl/archive/[a-z_]+\.c')"
 claim "microhttpd is private to node/http and the mount's exporter" \

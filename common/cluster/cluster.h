@@ -33,6 +33,7 @@ struct cluster_opts {
     bool may_sleep; /* a mount: nodes keep its snapshots while it is suspended or cut off */
     bool is_fenced; /* a mount that seals keys, and writes only while cluster_fence() is valid */
     bool is_unstamped; /* as in client_opts */
+    bool is_salvaging; /* likewise */
     uint64_t holder;   /* likewise */
     bool has_passive_guest; /* its client has STANCE_PASSIVE */
     /* Where a node reaches itself, as behind NAT; NULL: at its address in the layout. */

@@ -17,7 +17,8 @@ static const uint16_t tags[] = {
     [EXT_PASSIVE] = 44,       [EXT_RECALL] = 45,       [EXT_DELEGATES] = 46,
     [EXT_AUTHOR] = 47,        [EXT_RELAYED] = 48,      [EXT_TRASH_SERIAL] = 50,
     [EXT_TRASH_HORIZON] = 51, [EXT_TRASH_BEGINS] = 52, [EXT_TRASH_ROOM] = 53,
-    [EXT_HIDES_HOMES] = 54,   [EXT_TRASH_GROUP] = 55,
+    [EXT_HIDES_HOMES] = 54,   [EXT_TRASH_GROUP] = 55,  [EXT_PARITY] = 56,
+    [EXT_HELD_UP] = 57,       [EXT_NO_SHARD] = 58,
 };
 static_assert(sizeof(tags) / sizeof(*tags) == N_EXTENSIONS && N_EXTENSIONS <= EXTENSIONS_MAX);
 

@@ -63,6 +63,9 @@ enum extension {
     EXT_TRASH_ROOM,
     EXT_HIDES_HOMES, /* to TRASH: it leaves out the internal homes, except ... */
     EXT_TRASH_GROUP, /* ... that of this group, which the request names */
+    EXT_PARITY,      /* HELLO: the node's setting (parity_setting.h), if it has one */
+    EXT_HELD_UP,     /* HELLO: the node cannot free shards, since a member is down */
+    EXT_NO_SHARD,    /* ERROR to FETCH: the nodes that may have a second shard are silent */
     N_EXTENSIONS,
 };
 

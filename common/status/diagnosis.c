@@ -14,6 +14,7 @@
 #include "common/client/round/cluster_time.h"
 #include "common/ring/balance.h"
 #include "common/status/hosts.h"
+#include "common/status/shards.h"
 #include "common/status/spare.h"
 #include "common/transport/transport.h"
 
@@ -54,6 +55,17 @@ static const struct advice partition = {
     "partition", "If this lasts, check the network, certificates and node token of both."};
 static const struct advice damaged = {
     "damaged", "Check its disk. If the count does not fall, restore the keys that its log names."};
+static const struct advice unreadable = {
+    "unreadable", "Restore these files from a backup, or delete them. Their other parts can still "
+                  "be read. Check the disks."};
+static const struct advice unprotected = {
+    "unprotected", "Keep all nodes running, and start or remove any that is down. The check then "
+                   "follows by itself: see 'kvctl wait stoppable'."};
+static const struct advice parity_held_up = {
+    "parity_held_up", "Start the node that is down, even with an empty disk, or remove it with "
+                      "'kvctl node remove'."};
+static const struct advice parity_unfit = {
+    "parity_unfit", "Correct that, or run 'kvctl parity off': see docs/operations/parity.md."};
 static const struct advice missing_copies = {
     "missing_copies",
     "Free space on its disk if that is full. Otherwise check its log, and that large packets reach "
@@ -256,6 +268,11 @@ static void check_node(struct buf *problems, const char *id, const struct node_r
 
     if (r->damaged > 0)
         add(problems, damaged, id, "damaged keys that await repair: %" PRIu64, r->damaged);
+    if (r->unreadable > 0) {
+        add(problems, unreadable, id, "files with a part that no node can read: %" PRIu64,
+            r->unreadable);
+        add_keys(problems, ", namely ", r->unreadable_keys.msg);
+    }
     check_space(problems, id, r);
     if (r->certificate_expires != 0 && r->certificate_expires <= now)
         add(problems, certificate, id, "its certificate has expired");
@@ -331,6 +348,24 @@ static void check_versions(struct buf *problems, const struct node_report *repor
     }
 }
 
+static void check_shards(struct buf *problems, const struct layout *l,
+                         const struct node_report *reports)
+{
+    struct shards shards = shards_of(l, reports);
+    struct err why;
+
+    if (shards.is_unprotected && l->phase == LAYOUT_STABLE)
+        add(problems, unprotected, NULL,
+            "sharded data is unprotected: it may not survive another failure, until the nodes have "
+            "checked their shards");
+    if (shards.is_held_up && shards.shard_bytes + shards.retired_bytes > 0)
+        add(problems, parity_held_up, NULL,
+            "deleting sharded files frees nothing while a node is down; %s wait for it",
+            quantity_size(shards.retired_bytes).text);
+    if (shards.setting.is_on && shards_check_members(l, reports, &why) < 0)
+        add(problems, parity_unfit, NULL, "%s", why.msg);
+}
+
 static int check_balance(struct buf *problems, const struct layout *l)
 {
     struct imbalance found;
@@ -381,6 +416,7 @@ static void describe_stopping(struct diagnosis *d, const struct layout *l,
                               const struct node_report *reports)
 {
     struct buf *out = &d->stopping, ids = {0};
+    struct shards shards = shards_of(l, reports);
     unsigned pair[2], refusing;
 
     for (unsigned i = 0; !d->may_stop_any && i < l->n_nodes; i++) {
@@ -394,6 +430,10 @@ static void describe_stopping(struct diagnosis *d, const struct layout *l,
                  l->nodes[pair[1]].id);
         buf_u8(out, 0);
     }
+    if (shards.is_unprotected) {
+        buf_add_str(out, "The nodes have yet to check their shards.");
+        buf_u8(out, 0);
+    }
     if (d->may_stop_any)
         buf_add_str(out, "Any one node may be stopped.");
     else if (spare_find_refusing(l, reports, &refusing))
@@ -402,7 +442,8 @@ static void describe_stopping(struct diagnosis *d, const struct layout *l,
     else if (list_nodes(&ids, d, l, reports, true) > 0)
         buf_addf(out, "Only one of these may be stopped: %.*s.", (int)ids.len, ids.data);
     else if (list_nodes(&ids, d, l, reports, false) > 0)
-        buf_addf(out, "Do not stop %.*s: keys would lose their quorum.", (int)ids.len, ids.data);
+        buf_addf(out, "Do not stop %.*s: keys would lose their quorum%s.", (int)ids.len, ids.data,
+                 shards.shard_bytes > 0 ? " or their second shard" : "");
     else
         buf_add_str(out, "Do not stop any node: none is up.");
     buf_u8(out, 0);
@@ -451,6 +492,7 @@ int diagnosis_init(struct diagnosis *d, const struct layout *l, const struct nod
         check_copies(&problems, l, reports, i);
     }
     check_versions(&problems, reports, l->n_nodes);
+    check_shards(&problems, l, reports);
     check_schedule(&problems, reports, l->n_nodes);
     check_clocks(&problems, reports, l->n_nodes);
     if (hosts_find_risk(l, &risk))

@@ -107,6 +107,23 @@ static void read_trash(const json_t *trash, struct trash_report *t)
     }
 }
 
+static struct parity_report read_parity(const json_t *parity)
+{
+    return (struct parity_report){
+        .fitness = parity == NULL        ? PARITY_UNSUPPORTED
+                   : flag(parity, "fit") ? PARITY_FIT
+                                         : PARITY_UNFIT,
+        .setting = {(uint32_t)number(parity, "serial"), strcmp(text(parity, "state"), "on") == 0,
+                    (uint32_t)number(parity, "after_s")},
+        .shard_bytes = number(parity, "shard_bytes"),
+        .saved_bytes = number(parity, "saved_bytes"),
+        .retired_bytes = number(parity, "retired_bytes"),
+        .members = strtoull(text(parity, "members"), NULL, 16),
+        .is_unchecked = json_is_false(json_object_get(parity, "checked")),
+        .is_held_up = flag(parity, "held_up"),
+    };
+}
+
 bool report_next_quota(struct cursor *c, struct full_quota *out)
 {
     if (cursor_left(c) == 0)
@@ -155,6 +172,8 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->behind = number(repair, "behind");
     r->damaged = number(repair, "damaged");
     r->missing = number(repair, "missing");
+    r->unreadable = number(repair, "unreadable");
+    err_set(&r->unreadable_keys, 0, "%s", text(repair, "unreadable_keys"));
     r->disk_full = flag(repair, "disk_full");
     read_scrub(json_object_get(repair, "scrub"), r);
     r->n_snapshots = number(snapshots, "count");
@@ -162,6 +181,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->snapshot_overdue_s = number(snapshots, "overdue_s");
     r->snapshot_ahead_s = number(snapshots, "ahead_s");
     read_trash(json_object_get(status, "trash"), &r->trash);
+    r->parity = read_parity(json_object_get(status, "parity"));
     read_quotas(json_object_get(status, "quotas"), r);
     r->certificate_expires = moment(status, "certificate_expires");
     snprintf(r->certificate_renewal, sizeof(r->certificate_renewal), "%s",

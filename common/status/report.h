@@ -4,6 +4,7 @@
 
 #include <time.h>
 
+#include "common/proto/encodings/parity_setting.h"
 #include "common/proto/message.h"
 #include "common/proto/trash/policy.h"
 #include "common/ring/layout.h"
@@ -69,6 +70,20 @@ struct trash_report {
     struct buf excluded;   /* prefixes, each as by buf_bytes32() */
 };
 
+/* What a node says about parity. */
+struct parity_report {
+    enum {
+        PARITY_UNSUPPORTED,
+        PARITY_UNFIT,
+        PARITY_FIT
+    } fitness; /* of its release and its store */
+    struct parity_setting setting;
+    uint64_t shard_bytes, saved_bytes, retired_bytes;
+    uint64_t members;  /* a digest of the epoch and the incarnations that it knows */
+    bool is_unchecked; /* its shards may lack holders among those */
+    bool is_held_up;   /* it cannot free pledged blocks */
+};
+
 struct node_report {
     enum health_state state;
     struct err why;     /* unless it is up */
@@ -81,11 +96,14 @@ struct node_report {
     uint64_t saved_bytes; /* by compression */
     uint64_t disk_room;   /* of disk_free: what it would still admit */
     uint64_t behind, damaged, missing;
-    bool disk_full; /* it has just refused data */
+    uint64_t unreadable;        /* keys with a block that no replica can read */
+    struct err unreadable_keys; /* some of them; may be empty */
+    bool disk_full;             /* it has just refused data */
     enum { SCRUB_UNKNOWN, SCRUB_FIRST, SCRUB_COMPLETED } scrub;
     uint64_t scrub_age_s; /* since its last full pass, or since the first began */
     uint64_t n_snapshots, snapshot_bytes, snapshot_overdue_s, snapshot_ahead_s;
     struct trash_report trash;
+    struct parity_report parity;
     struct buf full_quotas;     /* for report_next_quota() */
     time_t certificate_expires; /* 0: it has none */
     double clock_skew_s;        /* ahead of the majority of the nodes */

@@ -5,6 +5,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/status/shards.h"
+
 #define LASTING_SURVEYS 3U /* a difference that so many surveys show is no write under way */
 
 /* --- pairs of nodes --------------------------------------------------------------------------- */
@@ -242,7 +244,7 @@ int spare_find(const struct layout *l, const struct node_report *reports, bool *
         return -ENOMEM;
     for (unsigned i = 0; i < l->n_nodes; i++)
         may_stop[i] = (!is_halted || spare_is_refusing(l, reports, i)) &&
-                      leaves_quorum(l, reports, i, voting);
+                      leaves_quorum(l, reports, i, voting) && shards_spare(l, reports, i);
     free(voting);
     check_copies(&(struct trial){reports, l->ring, true}, may_stop);
     check_copies(&(struct trial){reports, l->next, false}, may_stop);

@@ -12,6 +12,7 @@
 #include "common/cluster/peers.h"
 #include "common/proto/release.h"
 #include "common/proto/version.h"
+#include "common/status/shards.h"
 
 #define N_SAMPLES 65536u
 #define KEY_OVERHEAD 256u       /* roughly, in a store */
@@ -33,6 +34,11 @@ static double space(struct amount a)
     return a.bytes + a.keys * KEY_OVERHEAD;
 }
 
+static uint64_t saved_of(const struct node_report *r)
+{
+    return r->saved_bytes + r->parity.saved_bytes;
+}
+
 /* Estimates one copy of all keys, from the nodes that are up and their part of the ring. */
 static struct amount estimate_stored(const struct survey *s)
 {
@@ -46,7 +52,7 @@ static struct amount estimate_stored(const struct survey *s)
                 copies += 1.0 / N_SAMPLES;
     for (const struct node_report *r = s->reports; r < s->reports + s->layout->n_nodes; r++)
         if (r->state == STATE_UP && ring_has(ring, (unsigned)(r - s->reports)) && copies > 0)
-            add(&sum, (struct amount){(double)r->keys, (double)(r->bytes + r->saved_bytes)},
+            add(&sum, (struct amount){(double)r->keys, (double)(r->bytes + saved_of(r))},
                 1 / copies);
     sum.bytes -= sum.keys * KEY_OVERHEAD; /* space() adds it again */
     return sum;
@@ -79,22 +85,41 @@ static bool keeps_form(const struct node_report *r)
     return r->compresses && release_of_version(r->version) >= release_of_version(KVFS_VERSION);
 }
 
+static bool is_silent(const struct survey *s, unsigned node)
+{
+    return !report_has_details(&s->reports[node]);
+}
+
+/* Copies arrive whole, and are sharded at once if all members respond. */
+static double part_after_sharding(const struct survey *s)
+{
+    struct shards shards = shards_of(s->layout, s->reports);
+    uint64_t stored = 0;
+
+    for (const struct node_report *r = s->reports; r < s->reports + s->layout->n_nodes; r++)
+        stored += r->bytes;
+    return shards.setting.is_on && survey_select(s, is_silent, NULL) == 0
+               ? kept_part(stored, shards.saved_bytes)
+               : 1;
+}
+
 /* Turns plain sizes into stored ones. Blocks keep their form, unless a node does not compress. */
 static void count_as_stored(struct plan *p)
 {
     const struct survey *s = p->survey;
     uint64_t stored = 0, saved = 0;
+    double sharded = part_after_sharding(s);
 
     for (const struct node_report *r = s->reports; r < s->reports + s->layout->n_nodes; r++) {
-        stored += r->compresses ? r->bytes : 0;
+        stored += r->compresses ? r->bytes + r->parity.saved_bytes : 0;
         saved += r->compresses ? r->saved_bytes : 0;
     }
     for (unsigned i = 0; i < s->layout->n_nodes; i++) {
         const struct node_report *r = &s->reports[i];
 
-        p->nodes[i].before.bytes *= kept_part(r->bytes, r->saved_bytes);
-        p->nodes[i].lost.bytes *= kept_part(r->bytes, r->saved_bytes);
-        p->nodes[i].gained.bytes *= keeps_form(r) ? kept_part(stored, saved) : 1;
+        p->nodes[i].before.bytes *= kept_part(r->bytes, saved_of(r));
+        p->nodes[i].lost.bytes *= kept_part(r->bytes, saved_of(r));
+        p->nodes[i].gained.bytes *= sharded * (keeps_form(r) ? kept_part(stored, saved) : 1);
     }
 }
 

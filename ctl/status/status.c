@@ -10,6 +10,7 @@
 #include "ctl/base/output.h"
 #include "ctl/status/backups.h"
 #include "ctl/status/capacity.h"
+#include "ctl/status/parity_summary.h"
 #include "ctl/status/tasks.h"
 #include "ctl/status/trash_summary.h"
 #include "ctl/status/zones.h"
@@ -18,6 +19,7 @@
 
 static void add_details(struct table *t, const struct node_report *r)
 {
+    uint64_t saved = r->saved_bytes + r->parity.saved_bytes;
     char expires[32] = "-";
     struct tm tm;
 
@@ -26,8 +28,7 @@ static void add_details(struct table *t, const struct node_report *r)
     table_cell(t, "%s", r->version);
     table_cell(t, "%" PRIu64, r->keys);
     table_cell(t, "%s", quantity_size(r->bytes).text);
-    table_cell(t, "%s",
-               r->compresses || r->saved_bytes > 0 ? quantity_size(r->saved_bytes).text : "-");
+    table_cell(t, "%s", r->compresses || saved > 0 ? quantity_size(saved).text : "-");
     table_cell(t, "%s", r->disk_total > 0 ? quantity_size(r->disk_room).text : "-");
     table_cell(t, "%" PRIu64, max_u64(r->behind, r->missing) + r->damaged);
     table_cell(t, "%s", expires);
@@ -103,6 +104,7 @@ static int print_text(const struct survey *s, const struct diagnosis *d,
 {
     const struct layout *l = s->layout;
     const struct node_report *reports = s->reports;
+    struct shards shards = shards_of(l, reports);
     int rc = print_nodes(l, reports);
 
     putchar('\n');
@@ -111,6 +113,8 @@ static int print_text(const struct survey *s, const struct diagnosis *d,
     print_scrub(l, reports);
     print_snapshots(l, reports);
     trash_summary_print(s);
+    if (shards.setting.is_on || shards.shard_bytes + shards.retired_bytes > 0)
+        parity_summary_print(&shards);
     backups_print(backups);
     disks_print_gain(&d->disks);
     disks_print_unusable(&d->disks);
@@ -167,6 +171,7 @@ static int print_json(const struct survey *s, const struct diagnosis *d,
     const struct layout *l = s->layout;
     const struct node_report *reports = s->reports;
     struct json j = {.out = &(struct buf){0}};
+    struct shards shards = shards_of(l, reports);
     struct downtime down;
 
     json_begin(&j, '{');
@@ -193,6 +198,8 @@ static int print_json(const struct survey *s, const struct diagnosis *d,
     disks_json(&d->disks, NULL, &j);
     json_key(&j, "trash");
     trash_summary_json(s, &j);
+    json_key(&j, "parity");
+    parity_summary_json(&shards, &j);
     backups_json(backups, &j);
     diagnosis_problems_json(d, KEYS_SHOWN, &j);
     json_end(&j, '}');

@@ -8,6 +8,7 @@
 #include "common/base/text.h"
 #include "common/status/diagnosis.h"
 #include "common/status/observe.h"
+#include "common/status/shards.h"
 #include "common/status/spare.h"
 #include "ctl/ring/transition.h"
 
@@ -171,6 +172,17 @@ static int check_started(struct pursuit *p, struct err *err)
     return rc == 0 ? check_each(p, is_healthy, err) : rc;
 }
 
+/* The check needs all members, so without one of them there is nothing to wait for. */
+static int check_shards(const struct pursuit *p, struct err *err)
+{
+    const struct survey *s = &p->survey;
+
+    if (survey_select(s, votes, NULL) == layout_n_members(s->layout) &&
+        s->layout->phase == LAYOUT_STABLE && shards_of(s->layout, s->reports).is_unprotected)
+        return err_set(err, -EAGAIN, "the nodes have yet to check their shards");
+    return 0;
+}
+
 /* Only a majority of a key's replicas is sure to have its last write, so others may be needed. */
 static int check_repaired(struct pursuit *p, struct err *err)
 {
@@ -184,7 +196,8 @@ static int check_repaired(struct pursuit *p, struct err *err)
         p->asks_around = true;
         return err_set(err, -EAGAIN, "too few nodes are up to show which keys were written");
     }
-    return check_each(p, holds_all, err);
+    rc = check_each(p, holds_all, err);
+    return rc == 0 ? check_shards(p, err) : rc;
 }
 
 static int check_task(struct pursuit *p, struct err *err)
@@ -192,10 +205,29 @@ static int check_task(struct pursuit *p, struct err *err)
     return check_each(p, has_run_task, err);
 }
 
+static int is_as_set(struct pursuit *p, unsigned node, struct err *err)
+{
+    const struct parity_report *r = &p->survey.reports[node].parity;
+
+    if (!r->setting.is_on && r->shard_bytes > 0)
+        return err_set(err, -EAGAIN, "it has shards that no node can complete: see 'kvctl status'");
+    return 0;
+}
+
+static int check_parity(struct pursuit *p, struct err *err)
+{
+    int rc = check_task(p, err);
+
+    return rc == 0 ? check_each(p, is_as_set, err) : rc;
+}
+
 static int check_ring(struct pursuit *p, struct err *err)
 {
-    if (p->begun != NULL)
-        return transition_look(&p->survey, p->begun, err);
+    if (p->begun != NULL) {
+        int rc = transition_look(&p->survey, p->begun, err);
+
+        return rc == 0 ? check_shards(p, err) : rc;
+    }
     err_set(err, -EAGAIN, "too few nodes respond");
     (void)check_each(p, is_up, err);
     return -EAGAIN;
@@ -239,6 +271,7 @@ static const struct goal goals[] = {
     {"ring", check_ring, .asks_all = true},
     {"collect", check_task, .needs = "--block-lease to pass after a start, and no backup"},
     {"expire", .check = check_task},
+    {"parity", check_parity, .needs = "all nodes, and a stable ring"},
     {"quotas", .check = check_task},
     {"reap", check_task, .needs = "a quarter of --tombstone-age to drop any"},
     {"repair", check_task, .needs = "all other nodes"},

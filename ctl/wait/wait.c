@@ -89,7 +89,7 @@ const struct command wait_command = {
     .only_inspects = true,
     .summary = "Wait for a start, a repair, a ring change or a task.",
     .details = "WHAT is stoppable (the default: any one node may be stopped), started, repaired, "
-               "ring, or one of the tasks collect, expire, quotas, reap, repair, scrub, "
+               "ring, or one of the tasks collect, expire, parity, quotas, reap, repair, scrub, "
                "snapshots and trash. For a task, each node runs a whole pass that begins after "
                "the call.",
     .example = "repaired --timeout 600",

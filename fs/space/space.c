@@ -137,7 +137,7 @@ int space_check_disks(struct space *s, struct caller *who, struct span key, uint
     refresh_disks(s, who, key, promised_bytes(s) + n_bytes);
     if (fits_disks(s, key, n_bytes))
         return 0;
-    return err_set(&who->why, -ENOSPC, DISKS_ARE_FULL);
+    return disks_refuse(cluster_health(s->cluster), key, &who->why);
 }
 
 /* --- refreshing the quotas -------------------------------------------------------------------- */

@@ -6,6 +6,7 @@
 #include "common/base/hash.h"
 #include "common/base/log.h"
 #include "common/cluster/token_table.h"
+#include "common/proto/encodings/parity_setting.h"
 #include "common/proto/snapshot/catalog.h"
 #include "common/proto/trash/policy.h"
 #include "common/proto/usage/usage_table.h"
@@ -104,6 +105,8 @@ static struct table_type type_of(struct span key)
         return (struct table_type){"quota", list_quotas};
     if (span_eq(key, TRASH_POLICY_KEY))
         return (struct table_type){"trash", list_trash};
+    if (span_eq(key, PARITY_KEY))
+        return (struct table_type){"parity", NULL};
     if (span_eq(key, CATALOG_KEY))
         return (struct table_type){"snapshot", list_snapshots};
     return (struct table_type){span_eq(key, LAYOUT_KEY) ? "ring" : NULL, NULL};

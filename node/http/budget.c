@@ -15,7 +15,7 @@
 struct budget {
     struct budget_opts opts;
     struct bg_task task;
-    _Atomic uint64_t blocks_used, reads_used;
+    _Atomic uint64_t blocks_used, shards_used, reads_used;
     pthread_mutex_t lock; /* for all below but repayments, and claims; taken before the server's */
     _Atomic uint64_t used, lent;
     _Atomic unsigned n_waiting;
@@ -180,21 +180,23 @@ void budget_end_read(struct budget *b, uint64_t n)
     b->reads_used -= n;
 }
 
-bool budget_take_blocks(struct budget *b, uint64_t n)
+bool budget_take_blocks(struct budget *b, enum budget_pool pool, uint64_t n)
 {
     uint64_t unused = b->opts.max - min_u64(b->used + b->lent, b->opts.max);
 
+    if (pool == BUDGET_OF_SHARDS)
+        return take_below(&b->shards_used, n, b->opts.blocks_max);
     return take_below(&b->blocks_used, n, b->opts.blocks_max + unused);
 }
 
-void budget_give_blocks(struct budget *b, uint64_t n)
+void budget_give_blocks(struct budget *b, enum budget_pool pool, uint64_t n)
 {
-    b->blocks_used -= n;
+    *(pool == BUDGET_OF_SHARDS ? &b->shards_used : &b->blocks_used) -= n;
 }
 
 uint64_t budget_used(const struct budget *b)
 {
-    return b->used + b->lent + b->blocks_used;
+    return b->used + b->lent + b->blocks_used + b->shards_used;
 }
 
 /* --- loans ------------------------------------------------------------------------------------ */

@@ -99,8 +99,11 @@ void budget_detach(struct budget_claim *c);  /* keeps the memory, until it is gi
 bool budget_begin_read(struct budget *b, uint64_t n);
 void budget_end_read(struct budget *b, uint64_t n);
 
+/* Shards have their own, since the requests for blocks on other nodes wait for them. */
+enum budget_pool { BUDGET_OF_BLOCKS, BUDGET_OF_SHARDS };
+
 /* For the blocks of a replica message. False: its sender must try again. */
-bool budget_take_blocks(struct budget *b, uint64_t n);
-void budget_give_blocks(struct budget *b, uint64_t n);
+bool budget_take_blocks(struct budget *b, enum budget_pool pool, uint64_t n);
+void budget_give_blocks(struct budget *b, enum budget_pool pool, uint64_t n);
 
 #endif

@@ -14,6 +14,7 @@
 #include "node/repair/mending.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -33,6 +34,7 @@ struct job {
     bool heals;
     bool is_awaited; /* see mending_add() */
     bool told_again; /* while being healed: perhaps of the old damage, perhaps not */
+    bool is_unreadable; /* the last try has found a block that no replica can read */
     unsigned tries;
     uint64_t due_us; /* of a heal that failed: when to try again */
     uint64_t began_us;
@@ -73,6 +75,7 @@ static void job_free(struct job *j)
         m->n_mends--;
     if (j->is_awaited)
         m->part->copied->n_awaited--;
+    m->counts.n_unreadable -= j->is_unreadable;
     list_remove(&j->link);
     buf_fini(&j->key);
     free(j);
@@ -330,6 +333,11 @@ static void on_tree_repaired(void *arg, const struct tree_repair_result *res)
 
     job_charge(j, res->n_bytes);
     j->suspect = res->err < 0 ? res->remaining : WHOLE_VALUE;
+    if (res->err == 0 || res->err == -EBADMSG) {
+        j->mending->counts.n_unreadable -= j->is_unreadable;
+        j->is_unreadable = res->err < 0 && !res->minority;
+        j->mending->counts.n_unreadable += j->is_unreadable;
+    }
     if (res->err == 0)
         replica_tree_repaired(replica, buf_span(&j->key));
     else if (res->minority)
@@ -514,4 +522,21 @@ struct mending_counts mending_get(const struct mending *m)
 
     c.n_behind = m->n_mends;
     return c;
+}
+
+void mending_name_unreadable(const struct mending *m, char out[WAITS_FOR_LEN])
+{
+    const struct list *lists[] = {&m->active, &m->waiting, &m->resting};
+    size_t len = 0;
+
+    out[0] = '\0';
+    for (size_t i = 0; m->counts.n_unreadable > 0 && i < sizeof(lists) / sizeof(lists[0]); i++) {
+        for (struct list *at = lists[i]->next; at != lists[i]; at = at->next) {
+            struct span name = key_placed_as(buf_span(&job_of(at)->key));
+
+            if (job_of(at)->is_unreadable && len < WAITS_FOR_LEN)
+                len += (size_t)snprintf(out + len, WAITS_FOR_LEN - len, "%s%s", len > 0 ? ", " : "",
+                                        log_quote(name.data, name.len));
+        }
+    }
 }

@@ -36,8 +36,10 @@ void mending_heal(struct mending *m, struct span key);
 
 struct mending_counts {
     uint64_t n_behind; /* waiting or under way */
+    uint64_t n_unreadable; /* keys with a block that no replica can read */
     uint64_t n_mended, n_healed, n_failed;
 };
 struct mending_counts mending_get(const struct mending *m);
+void mending_name_unreadable(const struct mending *m, char out[WAITS_FOR_LEN]); /* as many as fit */
 
 #endif

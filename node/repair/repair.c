@@ -148,6 +148,7 @@ static void publish(void *arg)
     struct mending_counts m = mending_get(rp->mending);
     struct repair_progress p = {
         .n_behind = m.n_behind,
+        .n_unreadable = m.n_unreadable,
         .n_mended = m.n_mended + rp->copied.n_caught_up,
         .keys_copied = rp->copied.n_keys,
         .bytes_copied = rp->copied.n_bytes,
@@ -160,6 +161,7 @@ static void publish(void *arg)
         .all_compared_us = all_compared_us(rp),
     };
 
+    mending_name_unreadable(rp->mending, p.unreadable);
     recovery_progress(rp->recovery, &p);
     if (rp->migration != NULL)
         migration_report(rp->migration, &p);
@@ -214,6 +216,7 @@ bool *repair_find_needed(struct repair *rp, const struct layout *l)
 
 void repair_hide_keys(struct repair_progress *p)
 {
+    p->unreadable[0] = '\0';
     if (p->key_failure[0] != '\0')
         memcpy(p->recovering ? p->waits_for : p->move_waits_for, p->key_failure, WAITS_FOR_LEN);
 }

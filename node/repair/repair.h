@@ -81,6 +81,8 @@ struct repair_progress {
     uint64_t n_compared;      /* completed comparisons with peers */
     uint64_t n_behind;        /* keys that differ, waiting to be mended or being mended */
     uint64_t n_missing;       /* keys that this node lacks and could not copy; an estimate */
+    uint64_t n_unreadable;    /* keys with a block that no replica can read */
+    char unreadable[WAITS_FOR_LEN]; /* the names of some */
     unsigned n_failing;       /* peers in the state COPIES_FAILING */
     bool is_catching_up;      /* it is copying keys that a comparison has found */
     uint64_t n_mended, n_healed, n_dropped; /* since the start */

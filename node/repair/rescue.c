@@ -406,6 +406,9 @@ static void rescue_transfer(struct rescue *r)
         .root = r->rec.rec.root,
         .node = r->part->opts->self,
         .restore = true,
+        /* With parity, one bad sector beside a lost disk loses a block. */
+        .skips_lost_blocks = r->opts.purpose != COPY_CATCH_UP &&
+                             replica_parity(r->part->opts->replica)->setting != 0,
         .on_sent = count_bytes,
         .timeout_ms = REPAIR_TIMEOUT_MS,
     };

@@ -26,6 +26,7 @@
 #include "node/replica/scan.h"
 #include "node/replica/stored_tree.h"
 #include "node/replica/tables/walk_cost.h"
+#include "node/store/feature.h"
 
 #define BATCH_MAX 1024u        /* records or blocks of one step */
 #define TICK_US 500000u        /* between two looks at the leases */
@@ -220,6 +221,8 @@ static int sweep_step(struct collector *c)
     if (n_kept < 0)
         return n_kept;
     atomic_fetch_add(&c->r->blocks.n_collected, (uint64_t)(n - n_kept));
+    if (n > n_kept && feature_is_used(c->store, FEATURE_SHARDS)) /* peers act on a retirement */
+        marks_note_change(c->r->marks);
     for (int i = 0; err == 0 && c->after.level > 0 && i < n_kept; i++)
         err = mark_children(c, refs[i]);
     return err;
@@ -443,6 +446,19 @@ void collector_reclaim(struct collector *c)
     while (replica_now_us(c->r) < end_us && step_locked(c))
         continue;
     pthread_mutex_unlock(&c->lock);
+}
+
+void collector_compact(struct collector *c)
+{
+    int more = c->store->ops->blocks_compact != NULL;
+
+    while (more > 0) {
+        pthread_mutex_lock(&c->lock);
+        more = c->store->ops->blocks_compact(c->store);
+        pthread_mutex_unlock(&c->lock);
+    }
+    if (more < 0)
+        leases_collect_later(c->r->leases);
 }
 
 void collector_reclaim_if_low(struct collector *c)

@@ -24,6 +24,8 @@ bool collector_disk_is_full(const struct collector *c);
 void collector_reclaim(struct collector *c);
 /* The same for a mount that is about to refuse a write, unless plenty of room is left here. */
 void collector_reclaim_if_low(struct collector *c);
+/* Gives back the space of blocks that were replaced or released. Blocks on the disk. */
+void collector_compact(struct collector *c);
 
 /* A cycle that was asked for. */
 struct collection {

@@ -4,7 +4,8 @@
  * the ages of the last sweep give the next horizon.
  *
  * The blocks of erased entries are *pending* until the collector has dropped them. They count as
- * room meanwhile, or one shortage would empty the whole trash.
+ * room meanwhile, or one shortage would empty the whole trash. So do retired blocks, while their
+ * release is near. While parity is held up, only blocks without a pledge can be freed.
  */
 #include "node/replica/eviction.h"
 
@@ -55,6 +56,7 @@ struct flows {
 struct mark {
     struct flows flows;
     int64_t named, stored; /* see struct block_stats */
+    uint64_t saved;        /* by sharding */
 };
 
 struct sweep {
@@ -91,7 +93,8 @@ struct eviction {
     struct mark appraising;      /* as that began */
     uint64_t appraisal_busy_us, appraised_us, appraise_us;
     uint64_t settled_us, flushed_len;
-    struct flows settling; /* as of the last change that was seen */
+    struct flows settling;  /* as of the last change that was seen */
+    struct collection help; /* see eviction_help(); {0}: none is under way */
 
     pthread_mutex_t lock; /* innermost; for the rest, most of which only a step changes */
     bool is_counted;
@@ -99,6 +102,7 @@ struct eviction {
     struct flows flows;
     uint64_t oldest_us, oldest_arrival_us; /* of all entries; of those since the sweep began */
     struct pending pending;
+    bool is_appraised;
     struct appraised appraised;
     struct mark appraised_at;
     uint64_t tables_len; /* what the store says that the entries' keys take */
@@ -140,7 +144,8 @@ void eviction_count(struct eviction *e, struct span key, const struct record *fr
 
 static struct mark mark_locked(const struct eviction *e)
 {
-    return (struct mark){e->flows, e->r->blocks.bytes_named, (int64_t)e->r->blocks.bytes_stored};
+    return (struct mark){e->flows, e->r->blocks.bytes_named, (int64_t)e->r->blocks.bytes_stored,
+                         e->r->parity.bytes_saved};
 }
 
 /* Whatever records have come to name without storing it, as in an undo, may be the trash's. */
@@ -151,7 +156,22 @@ static uint64_t tree_gain_locked(const struct eviction *e)
     uint64_t erased = now.flows.erased.tree_len - then->flows.erased.tree_len;
     int64_t shared = (now.named - then->named) + (int64_t)erased - (now.stored - then->stored);
 
-    return minus_or_zero(e->appraised.gain, erased + (shared > 0 ? (uint64_t)shared : 0));
+    return minus_or_zero(e->r->parity.is_held_up ? e->appraised.unpledged_gain : e->appraised.gain,
+                         erased + (shared > 0 ? (uint64_t)shared : 0) + now.saved - then->saved);
+}
+
+/* True if the entries' trees, and their shards, are as the last appraisal has found them. */
+static bool is_appraisal_current(struct eviction *e)
+{
+    const struct mark *then = &e->appraised_at;
+    bool is_current;
+
+    pthread_mutex_lock(&e->lock);
+    is_current = e->is_appraised && then->flows.arrived.tree_len == e->flows.arrived.tree_len &&
+                 then->flows.erased.tree_len == e->flows.erased.tree_len &&
+                 then->saved == e->r->parity.bytes_saved;
+    pthread_mutex_unlock(&e->lock);
+    return is_current;
 }
 
 /* Any block that the collector has dropped since may be one of them. */
@@ -173,6 +193,7 @@ static struct gain gain_of(struct eviction *e)
     g.of_blocks =
         tree_gain_locked(e) + minus_or_zero(e->pending.promised_len, collected_len_locked(e));
     pthread_mutex_unlock(&e->lock);
+    g.of_blocks += parity_awaited_len(&e->r->parity);
     return g;
 }
 
@@ -201,6 +222,7 @@ struct figures {
     struct mark mark;
     uint64_t pending_len, oldest_us;
     bool is_counted;
+    uint64_t awaited_len; /* of retired blocks */
 };
 
 static struct figures figures_of(struct eviction *e)
@@ -210,8 +232,9 @@ static struct figures figures_of(struct eviction *e)
     pthread_mutex_lock(&e->lock);
     f = (struct figures){e->total, mark_locked(e),
                          minus_or_zero(e->pending.len, collected_len_locked(e)), e->oldest_us,
-                         e->is_counted};
+                         .is_counted = e->is_counted};
     pthread_mutex_unlock(&e->lock);
+    f.awaited_len = parity_awaited_len(&e->r->parity);
     return f;
 }
 
@@ -243,6 +266,10 @@ static bool has_trash(struct eviction *e)
 {
     struct figures f = figures_of(e);
 
+    if (f.awaited_len > 0)
+        return true;
+    if (e->r->parity.is_held_up && f.is_counted && f.pending_len == 0 && is_appraisal_current(e))
+        return eviction_gain(e) >= TRIFLE_LEN;
     return retention_serial(e->r->retention) != 0 &&
            (!f.is_counted || f.pending_len > 0 || f.total.tree_len > 0 ||
             bulk_len(f.total) >= TRIFLE_LEN);
@@ -386,6 +413,16 @@ static uint64_t free_len_min(const struct store_stats *stats)
     return min_u64(stats->disk_total / FREE_PART, FREE_LEN_MAX);
 }
 
+enum room_level eviction_room_level(struct eviction *e)
+{
+    struct store_stats stats = {0};
+
+    (void)e->store->ops->stats(e->store, &stats);
+    if (stats.disk_room < free_len_min(&stats) / 2 || collector_disk_is_full(e->r->collector))
+        return ROOM_URGENT;
+    return stats.disk_room < free_len_min(&stats) ? ROOM_SHORT : ROOM_AMPLE;
+}
+
 static uint64_t trash_len_max(const struct eviction *e, const struct store_stats *stats)
 {
     bool is_in_memory = strcmp(e->store->ops->kind, "rocksdb") != 0;
@@ -397,7 +434,7 @@ static uint64_t trash_len_max(const struct eviction *e, const struct store_stats
 static struct need find_need(const struct eviction *e, const struct figures *f,
                              const struct store_stats *stats, uint64_t wanted)
 {
-    uint64_t least = free_len_min(stats), room = stats->disk_room + f->pending_len;
+    uint64_t least = free_len_min(stats), room = stats->disk_room + f->pending_len + f->awaited_len;
     uint64_t n_max = max_u64(ENTRIES_MAX, minus_or_zero(stats->n_keys, f->total.n));
     uint64_t memory_len = bulk_len(f->total) + f->total.n * MEMORY_KEY_LEN;
     struct need need = {.is_short = stats->disk_room < max_u64(least, wanted),
@@ -426,7 +463,8 @@ static void limit_contents(struct eviction *e, const struct figures *f,
                            const struct store_stats *stats)
 {
     bool stays_short =
-        stats->disk_room + f->pending_len + bulk_contents_len(f->total) < free_len_min(stats);
+        stats->disk_room + f->pending_len + f->awaited_len + bulk_contents_len(f->total) <
+        free_len_min(stats);
 
     retention_limit(e->r->retention, stays_short ? 0 : trash_len_max(e, stats));
 }
@@ -484,6 +522,19 @@ static bool collect(struct eviction *e, const struct figures *f, const struct ne
     return false;
 }
 
+static int appraise_now_locked(struct eviction *e);
+
+/* While parity is held up, the oldest entries may go for nothing. So it looks first. */
+static int shorten_if_useful(struct eviction *e, const struct figures *f, const struct need *need)
+{
+    if (need->why != SHORTAGE_DISK || !e->r->parity.is_held_up)
+        return shorten(e, f, need);
+    if (!is_appraisal_current(e))
+        return need->is_waited_for ? appraise_now_locked(e) : 0;
+    return eviction_gain(e) >= (need->is_waited_for ? TRIFLE_LEN : need->excess.len) &&
+           shorten(e, f, need);
+}
+
 /* Returns 1 if it has worked, 0 if there is nothing to do now, or -errno. */
 static int evict_step_locked(struct eviction *e, uint64_t wanted)
 {
@@ -504,7 +555,9 @@ static int evict_step_locked(struct eviction *e, uint64_t wanted)
         return 1;
     }
     limit_contents(e, &f, &stats);
-    return collect(e, &f, &need) || (need.why != SHORTAGE_NONE && shorten(e, &f, &need));
+    if (collect(e, &f, &need))
+        return 1;
+    return need.why != SHORTAGE_NONE ? shorten_if_useful(e, &f, &need) : 0;
 }
 
 /* --- appraising ------------------------------------------------------------------------------- */
@@ -512,7 +565,7 @@ static int evict_step_locked(struct eviction *e, uint64_t wanted)
 static uint64_t change_between(const struct mark *a, const struct mark *b)
 {
     return b->flows.arrived.tree_len - a->flows.arrived.tree_len + b->flows.erased.tree_len -
-           a->flows.erased.tree_len + (uint64_t)llabs(b->named - a->named);
+           a->flows.erased.tree_len + (uint64_t)llabs(b->named - a->named) + b->saved - a->saved;
 }
 
 /* An appraisal costs as much as a cycle of the collector, so it is due for as many bytes. */
@@ -560,10 +613,16 @@ static int appraise_step_locked(struct eviction *e, bool is_hurried)
     e->appraised_us = replica_now_us(e->r);
     e->appraise_us = e->appraised_us + WALK_REST * e->appraisal_busy_us;
     pthread_mutex_lock(&e->lock);
+    e->is_appraised = true;
     e->appraised = result;
     e->appraised_at = e->appraising;
     pthread_mutex_unlock(&e->lock);
     return 1;
+}
+
+static int appraise_now_locked(struct eviction *e)
+{
+    return e->appraisal == NULL ? appraisal_begin(e) : appraise_step_locked(e, true);
 }
 
 /* The tables may be compressed. They are not asked for ever, since that may wake the disk. */
@@ -680,6 +739,30 @@ void eviction_catch_up(struct eviction *e)
             ret = appraise_step_locked(e, true);
         pthread_mutex_unlock(&e->step_lock);
     }
+}
+
+bool eviction_help(struct eviction *e, uint64_t horizon_us)
+{
+    struct collector *c = e->r->collector;
+    uint64_t end_us = replica_now_us(e->r) + CATCH_UP_US;
+    bool has_work = true;
+
+    pthread_mutex_lock(&e->step_lock);
+    horizon_us = min_u64(horizon_us, cluster_time_us(e));
+    if (retention_serial(e->r->retention) != 0 && figures_of(e).oldest_us < horizon_us) {
+        (void)retention_raise(e->r->retention, horizon_us, true);
+        e->help = (struct collection){0};
+    }
+    while (has_work && replica_now_us(e->r) < end_us) {
+        if (e->help.number != 0)
+            has_work = !collector_has_served(c, e->help) && collector_hurry(c);
+        else if (evict_step_locked(e, 0) <= 0)
+            e->help = collector_ask(c, DISK_LOW);
+    }
+    if (!has_work)
+        e->help = (struct collection){0};
+    pthread_mutex_unlock(&e->step_lock);
+    return has_work;
 }
 
 /* --- for the task ----------------------------------------------------------------------------- */

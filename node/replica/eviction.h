@@ -51,6 +51,14 @@ void eviction_count_as_free(struct eviction *e, struct store_stats *stats);
 uint64_t eviction_n_entries(struct eviction *e); /* an estimate */
 uint64_t eviction_tree_len(struct eviction *e);  /* likewise: of their trees, shared or not */
 bool eviction_may_have_entries(struct eviction *e);
+/*
+ * For a peer that can free its shards only after this node: takes its horizon, and collects. Blocks
+ * for a moment. Returns true if there is more to do, which the collector goes on with.
+ */
+bool eviction_help(struct eviction *e, uint64_t horizon_us);
+/* Short: the trash is being shortened. Urgent: leases end early, too. */
+enum room_level { ROOM_AMPLE, ROOM_SHORT, ROOM_URGENT };
+enum room_level eviction_room_level(struct eviction *e);
 bool eviction_would_spend_reserve(struct eviction *e); /* see reserve_is_at_stake() */
 
 #endif

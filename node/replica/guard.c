@@ -77,7 +77,7 @@ int guard_check_head(struct replica_request *rq)
 }
 
 /* A copied file shares its blocks with the original, and XXH3 does not resist chosen collisions. */
-static int check_unchanged(struct replica_request *rq, const struct block *b)
+static int check_unchanged(struct replica_request *rq, const struct block *b, bool *is_shard)
 {
     struct block_buffer stored;
     struct block plain = *b;
@@ -89,31 +89,24 @@ static int check_unchanged(struct replica_request *rq, const struct block *b)
     if (err == 0)
         err =
             block_buffer_load(&stored, rq->r->opts.store, span_of(&b->ref, sizeof(b->ref)), &state);
-    if (err == 0 && state == BLOCK_PRESENT && !span_eq(stored.blocks[0].bytes, plain.bytes))
+    *is_shard = stored.n_shards > 0;
+    if (err == 0 && state == BLOCK_PRESENT && !*is_shard &&
+        !span_eq(stored.blocks[0].bytes, plain.bytes))
         err = request_fail(rq, -EACCES, "a stored block has this name and other contents");
     block_buffer_fini(&stored);
     return err;
 }
 
-int guard_check_blocks(struct replica_request *rq, const struct block *blocks, unsigned n)
+int guard_check_block(struct replica_request *rq, const struct block *b, bool *is_kept)
 {
     struct store *s = rq->r->opts.store;
+    bool has = false;
     int err = 0;
 
-    if (rq->scope == NULL || rq->scope->prefix_len == 0)
-        return 0;
-    for (unsigned at = 0; err == 0 && at < n; at += BLOCK_FANOUT) {
-        unsigned n_refs = (unsigned)min_u64(n - at, BLOCK_FANOUT);
-        struct block_ref refs[BLOCK_FANOUT];
-        bool has[BLOCK_FANOUT];
-
-        for (unsigned i = 0; i < n_refs; i++)
-            refs[i] = blocks[at + i].ref;
-        err = s->ops->blocks_has(s, refs, n_refs, has);
-        for (unsigned i = 0; err == 0 && i < n_refs; i++)
-            if (has[i])
-                err = check_unchanged(rq, &blocks[at + i]);
-    }
+    if (rq->scope != NULL && rq->scope->prefix_len > 0)
+        err = s->ops->blocks_has(s, &b->ref, 1, &has);
+    if (err == 0 && has)
+        err = check_unchanged(rq, b, is_kept);
     return err < 0 ? replica_fail_load(rq, err) : 0;
 }
 

@@ -11,6 +11,7 @@
 #include "node/replica/replica_impl.h"
 #include "node/replica/stored_tree.h"
 #include "node/store/lending.h"
+#include "node/store/shard.h"
 
 #define BLOCKS_MAX 65536u /* of one list; bounds the memory for a list of tiny blocks */
 
@@ -20,8 +21,62 @@ struct expansion {
     struct replica_request *rq;
     unsigned n_reads; /* of data blocks */
     uint64_t read_us;
+    struct block_ref sharded[BLOCK_FETCH_MAX]; /* origins that are yet to be completed */
+    unsigned n_sharded, n_completed;
     uint8_t stored[BLOCK_LEN_MAX], expanded[BLOCK_LEN_MAX]; /* an origin */
 };
+
+static bool find_completed(const struct replica_request *rq, struct block_ref ref, struct span *out)
+{
+    for (const struct completion *c = rq->completions; c != NULL; c = c->earlier) {
+        for (const struct block *b = c->blocks.blocks; b < c->blocks.blocks + c->blocks.n; b++) {
+            if (block_ref_eq(b->ref, ref)) {
+                *out = b->bytes;
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Zeros stand in for such an origin, so that one pass finds many. */
+static struct span put_off(struct expansion *x, const struct block *shard)
+{
+    size_t len = shard_plain_len(shard->bytes);
+
+    if (x->n_sharded < BLOCK_FETCH_MAX)
+        x->sharded[x->n_sharded++] = shard->ref;
+    return span_of(memset(x->expanded, 0, len), len);
+}
+
+/* Returns -EINPROGRESS, or why the origins cannot be completed. */
+static int begin_origins(struct expansion *x)
+{
+    struct replica *r = x->rq->r;
+    uint8_t states[BLOCK_FETCH_MAX];
+    struct block_buffer own;
+    int err = block_buffer_init(&own, r, x->n_sharded);
+
+    if (err == 0)
+        err = block_buffer_load(&own, r->opts.store,
+                                span_of(x->sharded, x->n_sharded * sizeof(x->sharded[0])), states);
+    if (err == 0 && own.n == x->n_sharded)
+        err = completion_begin(x->rq, &own, span_of(states, own.n));
+    block_buffer_fini(&own);
+    return err == -EINPROGRESS || err == -ENOMEM ? err : -ENOENT;
+}
+
+/* 0, -EINPROGRESS, or -ENOENT. */
+static int end_origins(struct replica_request *rq)
+{
+    struct completion *c = rq->completions;
+    unsigned n = c != NULL ? c->blocks.n : 0;
+    int err = completion_end(rq);
+
+    if (err == -EINPROGRESS)
+        return err;
+    return err < 0 || (c != NULL && c->blocks.n < n) ? -ENOENT : 0;
+}
 
 /* Naming an origin takes its whole reference, with which the token could fetch it as well. */
 static int load_origin(void *arg, struct block_ref ref, struct span *out)
@@ -32,10 +87,18 @@ static int load_origin(void *arg, struct block_ref ref, struct span *out)
     struct block origin = {.ref = ref};
     int len, err;
 
+    if (find_completed(x->rq, ref, out)) {
+        x->n_completed++;
+        return 0;
+    }
     if (r->opts.store->ops->blocks_get(r->opts.store, &ref, 1, x->stored, &len) < 0 ||
         len == -ENOENT)
         return -ENOENT;
     origin.bytes = span_of(x->stored, len > 0 ? (size_t)len : 0);
+    if (block_is_shard(&origin)) {
+        *out = put_off(x, &origin);
+        return 0;
+    }
     err = block_expand(&origin, x->expanded);
     if (err == -EBADMSG)
         replica_report_tree(r, x->rq->m.key);
@@ -62,22 +125,30 @@ int staging_expand(struct replica_request *rq)
     struct replica *r = rq->r;
     struct expansion x;
     struct blob *list;
-    int err = -ENOMEM;
+    int err;
 
     if (!(rq->m.flags & MSG_DELTAS))
         return 0;
-    rq->m.flags &= ~(uint32_t)MSG_DELTAS;
     x = (struct expansion){.rq = rq};
     list = buffer_pool_get(&r->buffers, rq->m.expanded_len);
-    if (list != NULL)
+    err = list != NULL ? end_origins(rq) : -ENOMEM;
+    if (err == 0)
         err = delta_list_expand(request_body(rq), load_origin, &x, list->data, list->len);
+    if (err == 0 && x.n_sharded > 0)
+        err = begin_origins(&x);
+    if (err == -EINPROGRESS) {
+        blob_unref(list);
+        return err;
+    }
+    completions_free(rq);
+    rq->m.flags &= ~(uint32_t)MSG_DELTAS;
     if (x.n_reads > 0)
         read_time_note(&r->read_time, replica_now_us(r), x.n_reads, x.read_us);
     blob_unref(rq->value);
     rq->value = NULL;
     if (err == 0) {
         rq->value = list;
-        atomic_fetch_add(&r->blocks.n_deltas, x.n_reads);
+        atomic_fetch_add(&r->blocks.n_deltas, x.n_reads + x.n_completed);
         return 0;
     }
     blob_unref(list);
@@ -112,11 +183,20 @@ static int add_block(struct staging *st, const struct block *b)
     return st->named.err;
 }
 
+/* A recovery stores this in place of a lost block, so that the rest of its tree can follow. */
+static bool is_placeholder(const struct replica_request *rq, const struct block *b)
+{
+    return (rq->m.flags & MSG_RESTORE) && b->ref.level == 0 && b->bytes.len == 0 &&
+           !block_is_hole(b->ref);
+}
+
 /* A node that this one pulls from has expanded the block when it took it. */
 static int verify(const struct replica_request *rq, const struct block_list *list, struct block b)
 {
     uint8_t room[BLOCK_LEN_MAX];
 
+    if (is_placeholder(rq, &b))
+        return 0;
     if (!list->has_compressed && block_is_compressed(&b))
         return -EBADMSG;
     return rq->m.flags & MSG_FROM ? block_verify_stored(&b) : block_expand(&b, room);
@@ -201,6 +281,45 @@ static int check_closure(const struct staging *st, struct block_ref root)
     return err;
 }
 
+/* A placeholder must not replace what is left of the block. That is stored again instead. */
+static int spare_remnant(struct staging *st, const struct block *b, bool *is_spared)
+{
+    struct store *s = st->r->opts.store;
+    uint8_t bytes[BLOCK_LEN_MAX];
+    int len, err = store_get_with_retired(s, &b->ref, 1, bytes, &len);
+
+    *is_spared = err == 0 && len > 0;
+    if (*is_spared)
+        err = s->ops->blocks_put(s, &(struct block){b->ref, .bytes = span_of(bytes, (size_t)len)},
+                                 1, true);
+    return err;
+}
+
+/* Leaves out the blocks that are to stay as they are stored. They are pinned, and get a lease. */
+static int omit_kept(struct staging *st, struct replica_request *rq)
+{
+    unsigned n = 0;
+    int err = 0;
+
+    for (unsigned i = 0; err == 0 && i < st->n; i++) {
+        const struct block *b = &st->blocks[i];
+        bool is_kept = false;
+
+        if (is_placeholder(rq, b)) {
+            err = spare_remnant(st, b, &is_kept);
+            replica_report_tree(st->r, rq->m.key);
+        } else {
+            err = guard_check_block(rq, b, &is_kept);
+        }
+        if (is_kept)
+            leases_stage(st->r->leases, b, 1);
+        else
+            st->blocks[n++] = *b;
+    }
+    st->n = n;
+    return err;
+}
+
 static int put(const struct staging *st, const struct replica_request *rq, bool sync)
 {
     struct replica *r = st->r;
@@ -238,8 +357,6 @@ int staging_store(struct replica_request *rq, struct block_ref root)
     if (rq->lacks_blocks)
         return 0;
     err = parse(&st, rq);
-    if (err == 0)
-        err = guard_check_blocks(rq, st.blocks, st.n);
     if (err == 0 && st.n > 0)
         err = eviction_admit(rq, st.n_bytes);
     if (err < 0)
@@ -249,7 +366,9 @@ int staging_store(struct replica_request *rq, struct block_ref root)
     rq->lacks_blocks = err == -ENOENT;
     if (rq->lacks_blocks)
         err = 0;
-    else if (err == 0 && st.n > 0)
+    else if (err == 0)
+        err = omit_kept(&st, rq);
+    if (err == 0 && !rq->lacks_blocks && st.n > 0)
         err = put(&st, rq, rq->m.kind == MSG_STAGE);
     leases_unpin(st.r->leases, &pin);
 out:
@@ -258,6 +377,7 @@ out:
     free(st.blocks);
     if (err == 0)
         return 0;
-    (void)request_fail(rq, err, "cannot store blocks: %s", strerror(-err));
+    (void)request_fail(rq, err, "cannot store blocks: %s%s", strerror(-err),
+                       err == -ENOSPC && st.r->parity.is_held_up ? PARITY_HELD_UP_TEXT : "");
     return eviction_excuse(rq, st.n_bytes);
 }

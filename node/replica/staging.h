@@ -10,7 +10,8 @@
 
 /*
  * Replaces the request's delta list, if it has one, by the block list. Sets rq->lacks_blocks if an
- * origin cannot be read. Blocks on the disk. 0, or an error recorded in rq.
+ * origin cannot be read. Blocks on the disk. 0, an error recorded in rq, or -EINPROGRESS: see
+ * replica_to_gather().
  */
 int staging_expand(struct replica_request *rq);
 /*

@@ -2,8 +2,8 @@
  * routes_replica.c - this node's part of the protocol over HTTP: POST /replica for nodes and
  * mounts, GET /replica/{key} for people.
  *
- * Only MSG_SETTLE and MSG_FROM wait for other nodes, and MSG_TURN for other clients; none of them
- * holds a thread meanwhile. Small accesses run on the server's thread.
+ * Only MSG_SETTLE, MSG_FROM and what meets shards wait for other nodes, and MSG_TURN for other
+ * clients; none of them holds a thread meanwhile. Small accesses run on the server's thread.
  * Large values are written by the workers as they arrive (relay.h), and read by them as they are
  * sent. A long block list is gathered in memory, and a worker stores or loads it in one step.
  */
@@ -23,6 +23,7 @@
 #include "common/proto/batch_frame.h"
 #include "common/proto/status.h"
 #include "node/replica/batch.h"
+#include "node/replica/gather/gathering.h"
 
 /* A value in memory of up to this size is copied behind its head, so that both go out together. */
 #define COPY_MAX (128u << 10)
@@ -35,10 +36,12 @@ struct raw {
     struct relay *relay;        /* only for a large flat value */
     struct loop_job reading;    /* ends a request that takes long */
     uint64_t taken;             /* from the budget */
+    enum budget_pool pool;
     struct read_args settle;
     struct move_call moves;
     struct message fetch; /* of a STAGE with MSG_FROM, as is the next */
     struct ask_args pull;
+    struct run_args gather; /* of a request that has met shards */
     bool is_batch; /* the body goes into `batch`, and rq stays unused */
     struct buf batch;
 };
@@ -217,7 +220,8 @@ static void raw_charge(struct raw *w)
 
     if (needed <= w->taken)
         return;
-    if (budget_take_blocks(w->task.service->memory, needed - w->taken))
+    w->pool = replica_serves_shards(w->rq) ? BUDGET_OF_SHARDS : BUDGET_OF_BLOCKS;
+    if (budget_take_blocks(w->task.service->memory, w->pool, needed - w->taken))
         w->taken = needed;
     else
         replica_refuse_busy(w->rq);
@@ -273,7 +277,9 @@ static void raw_part(struct task *t, struct span part)
         exchange_pause(t->x);
 }
 
-/* On a worker. */
+static bool raw_gather(struct raw *w, bool may_block);
+
+/* On a worker, unless replica_ends_quickly(). */
 static void on_reading(struct loop_job *job)
 {
     struct raw *w = container_of(job, struct raw, reading);
@@ -284,6 +290,8 @@ static void on_reading(struct loop_job *job)
         reply_not_done(&w->task, -ECANCELED);
         return;
     }
+    if (raw_gather(w, true))
+        return;
     w->rq = NULL;
     replica_end(rq, &reply);
     send_reply(&w->task, &reply);
@@ -348,6 +356,28 @@ static void raw_end_on_worker(struct raw *w)
     workers_post(w->task.service->workers, &w->reading);
 }
 
+/* replica_end() finds what is missing. */
+static void on_gathered(void *arg, int, const struct err *)
+{
+    struct raw *w = arg;
+    struct gathering *g = w->gather.ctx;
+
+    if (!gathering_has_run(g)) /* the cluster has stopped */
+        gathering_skip(g);
+    if (replica_ends_quickly(w->rq))
+        on_reading(&w->reading);
+    else
+        raw_end_on_worker(w);
+}
+
+/* True if the request now waits for other nodes' shards. */
+static bool raw_gather(struct raw *w, bool may_block)
+{
+    w->gather = (struct run_args){gathering_start, replica_to_gather(w->rq, may_block)};
+    return w->gather.ctx != NULL &&
+           cluster_run_async(w->task.service->cluster, &w->gather, on_gathered, w) == 0;
+}
+
 static void on_pulled(void *arg, struct ask_result *res)
 {
     struct raw *w = arg;
@@ -397,7 +427,7 @@ static void raw_end(struct task *t)
     } else if (replica_ask(w->rq, &reply)) {
         w->rq = NULL;
         send_reply(t, &reply);
-    } else {
+    } else if (!raw_gather(w, false)) {
         raw_charge(w);
         raw_end_on_worker(w);
     }
@@ -410,7 +440,7 @@ static void raw_free(struct task *t)
     buf_fini(&w->batch);
     relay_free(w->relay);
     replica_abort(w->rq);
-    budget_give_blocks(t->service->memory, w->taken);
+    budget_give_blocks(t->service->memory, w->pool, w->taken);
     free(w);
 }
 
@@ -484,6 +514,8 @@ static void on_peek(struct loop_job *job)
 
     if (err == -EREMCHG) {
         reply_owners(s, t->x, 421, key);
+    } else if (err == -ENODATA) {
+        reply_problem(t->x, 409, "this node has only shards of that value: use /kv/");
     } else if (err != 0) {
         reply_problem(t->x, status_from_errno(err), "this node's copy cannot be read: %s",
                       err != -EAGAIN                   ? strerror(-err)

@@ -9,19 +9,31 @@
 #include "common/base/minmax.h"
 #include "common/proto/encodings/compressed.h"
 #include "common/proto/record.h"
+#include "node/store/pledges.h"
+#include "node/store/shard.h"
 
 /* to: room for BLOCK_LEN_MAX bytes, which *out borrows. */
 static int read_block(const struct copier *c, struct block_ref ref, uint8_t *to, struct block *out)
 {
+    uint8_t shard_bytes[SHARD_LEN_MAX];
+    struct block shard = {.ref = ref}; /* the last that was intact */
+
     for (unsigned i = 0; i < c->n_sources; i++) {
         struct store *s = c->sources[i];
         uint8_t room[BLOCK_LEN_MAX];
         struct block plain;
         int len = -ENOENT, err;
 
-        if (s->ops->blocks_get(s, &ref, 1, to, &len) < 0 || len < 0)
+        if (store_get_with_retired(s, &ref, 1, to, &len) < 0 || len < 0)
             continue;
-        *out = plain = (struct block){.ref = ref, .bytes = span_of(to, (size_t)len)};
+        plain = (struct block){.ref = ref, .bytes = span_of(to, (size_t)len)};
+        if (shard.bytes.len > 0 && shard_complete(&shard, plain.bytes, room) == 0) {
+            plain.bytes.len = shard_plain_len(shard.bytes);
+            memcpy(to, room, plain.bytes.len);
+        } else if (block_is_shard(&plain)) {
+            shard.bytes = span_of(memcpy(shard_bytes, to, (size_t)len), (size_t)len);
+        }
+        *out = plain;
         err = block_expand(&plain, room);
         if (err == 0 && !c->target->compresses)
             out->bytes = span_of(memmove(to, plain.bytes.data, plain.bytes.len), plain.bytes.len);

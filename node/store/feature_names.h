@@ -6,7 +6,8 @@
 #define KVFS_NODE_STORE_FEATURE_NAMES_H
 
 /* Stores hold the names, not the numbers, so never change or reuse a name. */
-#define FEATURES(X) X(FEATURE_COMPRESSION, "compression") X(FEATURE_TRASH, "trash")
+#define FEATURES(X)                                                                                \
+    X(FEATURE_COMPRESSION, "compression") X(FEATURE_TRASH, "trash") X(FEATURE_SHARDS, "shards")
 
 #define FEATURES_MAX 64U
 #define FEATURE_NAME_LEN_MAX 32U /* of a-z, 0-9 and _ */

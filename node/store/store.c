@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/cluster/token_table.h"
+#include "common/proto/encodings/parity_setting.h"
 #include "common/proto/key_class.h"
 #include "common/proto/record.h"
 #include "common/proto/trash/policy.h"
@@ -23,7 +24,8 @@ const char *const store_fsync_names[] = {[STORE_FSYNC_ALWAYS] = "always",
 bool store_key_is_essential(struct span key)
 {
     return span_eq(key, LAYOUT_KEY) || span_eq(key, TOKEN_TABLE_KEY) ||
-           span_eq(key, TRASH_POLICY_KEY) || key_class_of(key) == KEY_CATALOG;
+           span_eq(key, TRASH_POLICY_KEY) || span_eq(key, PARITY_KEY) ||
+           key_class_of(key) == KEY_CATALOG;
 }
 
 void store_put_many(struct store *s, struct store_put *const *puts, unsigned n)

@@ -245,6 +245,7 @@ struct store_ops {
 
 struct store {
     const struct store_ops *ops;
+    const struct pledge_ops *pledges; /* pledges.h; NULL: it takes no part in parity */
     bool compresses; /* it is given blocks in their compressed form (compressed.h) */
     /* Both are for feature.h, and start zeroed. */
     _Atomic uint64_t features;     /* the set in use */
@@ -262,8 +263,8 @@ int store_memory_open(struct store **out);
 
 /*
  * True for the keys that only administration writes: the layout, the tokens, the catalog of
- * snapshots and the trash's policy. They may use the space that a full store keeps for deletes,
- * since they are needed to end the shortage.
+ * snapshots, and the settings of trash and parity. They may use the space that a full store keeps
+ * for deletes, since they are needed to end the shortage.
  */
 bool store_key_is_essential(struct span key);
 /*

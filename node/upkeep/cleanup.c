@@ -6,6 +6,7 @@
 #include "common/base/log.h"
 #include "common/base/minmax.h"
 #include "common/client/round/prober.h"
+#include "node/store/feature.h"
 
 #define IDLE_US 3600000000U
 #define RETRY_US 1000000U
@@ -23,6 +24,16 @@ static bool is_draining(const struct cleanup *c, const struct layout *l, uint64_
     if (replica_n_leases(c->replica) > 0)
         until_us = max_u64(until_us, used_us + DRAIN_QUIET_US);
     return !ring_has(l->ring, c->self) && now < min_u64(until_us, c->begun_us + DRAIN_MAX_US);
+}
+
+/* A node that leaves must stay until no shard of the others depends on its blocks. */
+static bool awaits_check(const struct cleanup *c, const struct layout *l)
+{
+    const struct parity *p = replica_parity(c->replica);
+
+    return ring_has(l->ring, c->self) && ring_n_members(l->ring) < layout_n_members(l) &&
+           p->store->pledges != NULL && feature_is_used(p->store, FEATURE_SHARDS) &&
+           p->checked != replica_parity_digest(c->replica);
 }
 
 static int erase_some(struct cleanup *c)
@@ -44,6 +55,7 @@ int cleanup_step(struct cleanup *c, struct bg_step *step)
     /* A reverted store may hold keys that it had erased since. */
     if (l->phase != LAYOUT_CLEANUP && !replica_was_reverted(c->replica)) {
         c->err = 0;
+        c->awaits_check = false;
         step->pause_us = IDLE_US;
         return BG_IDLE;
     }
@@ -57,6 +69,8 @@ int cleanup_step(struct cleanup *c, struct bg_step *step)
     if (c->erasure.epoch != l->epoch)
         return BG_WORKING; /* another layout was installed meanwhile */
     done = c->erasure.done && !is_draining(c, l, now);
+    c->awaits_check = done && l->phase == LAYOUT_CLEANUP && awaits_check(c, l);
+    done = done && !c->awaits_check;
     if (l->phase == LAYOUT_CLEANUP)
         replica_report(c->replica, l->epoch, done, &c->erasure.progress);
     if (!c->erasure.done)

@@ -13,7 +13,8 @@ struct cleanup {
     struct clock *clock;
     unsigned self;
     /* The rest starts as 0. */
-    _Atomic int err; /* of the last step; any thread may read it */
+    _Atomic int err;           /* of the last step; any thread may read it, and the next */
+    _Atomic bool awaits_check; /* of its shards, and nothing else */
     struct erasure erasure;
     uint64_t begun_us;
 };

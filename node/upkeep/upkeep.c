@@ -14,6 +14,7 @@
 #include "common/proto/key_class.h"
 #include "node/replica/collector.h"
 #include "node/replica/eviction.h"
+#include "node/replica/sharding/sharder.h"
 #include "node/replica/tables/grants.h"
 #include "node/upkeep/cleanup.h"
 #include "node/upkeep/quota_sync.h"
@@ -60,6 +61,7 @@ enum {
     TASK_TIMES,
     DELEGATIONS,
     TRASH,
+    PARITY,
     N_TASKS
 };
 
@@ -93,6 +95,7 @@ struct upkeep {
     struct pass_request expire_request, quotas_request;
     struct rehoming rehoming;
     struct trash_task trash;
+    struct sharder sharder;
     struct backup_cache *backups;
 };
 
@@ -546,6 +549,11 @@ static int tend_trash(void *up, struct bg_step *step)
     return trash_task_step(&((struct upkeep *)up)->trash, step);
 }
 
+static int tend_parity(void *up, struct bg_step *step)
+{
+    return sharder_step(&((struct upkeep *)up)->sharder, step);
+}
+
 static int rehome(void *up, struct bg_step *step)
 {
     return rehoming_step(&((struct upkeep *)up)->rehoming, step);
@@ -636,6 +644,7 @@ static const struct bg_type types[N_TASKS] = {
     [TASK_TIMES] = {"task-times", "checks", .step = save_times},
     [DELEGATIONS] = {"delegations", "delegations", .step = expire_delegations},
     [TRASH] = {"trash", "entries", .step = tend_trash},
+    [PARITY] = {"parity", "blocks", .step = tend_parity},
 };
 
 /* A walk reads less than the scrub, so an operator who allows for a slow disk covers both. */
@@ -663,6 +672,7 @@ static struct pass_request *request_of(struct upkeep *up, unsigned task)
         [COLLECT] = replica_collect_request(up->replica),
         [QUOTAS] = &up->quotas_request,
         [TRASH] = eviction_request(replica_eviction(up->replica)),
+        [PARITY] = &up->sharder.request,
         [REPAIR] = repair_request(up->repair),
     };
 
@@ -749,6 +759,7 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     up->rehoming = (struct rehoming){up->replica, cluster, .waiter = up->waiters[LINKS]};
     up->trash = (struct trash_task){up->replica, cluster, up->waiters[TRASH],
                                     .clock = up->opts.clock};
+    up->sharder.asker = (struct asker){up->replica, cluster, up->waiters[PARITY]};
     up->quota_sync.opts = (struct quota_sync_opts){
         up->replica, cluster, up->waiters[QUOTAS], up->opts.clock, up->opts.self, reindex, up};
     up->snapshot_tasks = snapshot_tasks_new(&snapshot_opts);
@@ -812,6 +823,9 @@ void upkeep_get(struct upkeep *up, struct repair_progress *repair, struct scrub_
     if (err < 0)
         (void)snprintf(repair->move_waits_for, sizeof(repair->move_waits_for),
                        "cannot erase moved keys: %s", strerror(-err));
+    else if (up->cleanup.awaits_check)
+        (void)snprintf(repair->move_waits_for, sizeof(repair->move_waits_for),
+                       "the check of its shards, which needs all nodes that stay");
     *scrub = scrub_progress(&up->scrub);
 }
 

@@ -9,9 +9,10 @@ export LC_ALL=C
 libraries='ld-linux-(x86-64\.so\.2|aarch64\.so\.1)|lib(c|m|stdc\+\+)\.so\.6|libgcc_s\.so\.1|libgnutls\.so\.30'
 libraries+='|libarchive\.so\.13|libcurl\.so\.4|libexpat\.so\.1|libjansson\.so\.4|libmicrohttpd\.so\.12'
 libraries+='|libnghttp2\.so\.14|libxxhash\.so\.0|libzstd\.so\.1'
+libraries+='|libisal\.so\.2' # a release has its own copy
 # Only the toolchain and GnuTLS give their symbols the same versions in every build.
 versioned='.*@(GLIBC|GLIBCXX|CXXABI|GCC|GNUTLS)_[0-9][0-9._]*'
-unversioned='(archive_|curl_|XML_|json_|MHD_|nghttp2_|XXH|ZSTD_|ZDICT_)[^@]*'
+unversioned='(archive_|curl_|XML_|json_|MHD_|nghttp2_|XXH|ZSTD_|ZDICT_|ec_|gf_)[^@]*'
 # xxHash and GnuTLS 3.8 have the first two only on request. Debian has backported the functions of nghttp2.
 only_debian='XXH.*_dispatch|gnutls_srp_.*|nghttp2_option_set_(max_continuations|stream_reset_rate_limit)'
 

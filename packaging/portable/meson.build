@@ -29,6 +29,11 @@ static_libraries = {
   'csi': have_csi ? [['protobuf-c', 'protobuf-c', protobuf_c.version()]] : [],
 }
 
+# Debian has no static ISA-L, and many systems have none at all. So kvnode brings a copy of the shared one.
+isal_file = run_command('realpath', isal.get_variable('libdir') / 'libisal.so', check: true).stdout().strip()
+install_data(isal_file, rename: 'libisal.so.2', install_dir: 'lib/kvfs')
+kvnode_rpath = '$ORIGIN/../lib/kvfs'
+
 foreach program, libraries : static_libraries
   lines = ''
   archives = []
@@ -40,7 +45,8 @@ foreach program, libraries : static_libraries
     link_args += '-Wl,--exclude-libs=lib@0@.a'.format(library[1])
   endforeach
   if program == 'kvnode'
-    archives += [zstd, cc.find_library('stdc++'), cc.find_library('m')]
+    lines += 'ISA-L @0@\\n'.format(isal.version())
+    archives += [isal, zstd, cc.find_library('stdc++'), cc.find_library('m')]
   endif
   source = configure_file(input: 'linked.c.in', output: 'linked_@0@.c'.format(program), configuration: {'lines': lines})
   linked += {program: declare_dependency(sources: source, link_args: link_args, dependencies: archives)}

@@ -593,6 +593,8 @@ static void claim_answer(struct world *w, const struct message *m, struct span v
     case MSG_USAGE:
     case MSG_TURN:
     case MSG_DELEGATE:
+    case MSG_PLEDGE:
+    case MSG_SHARDS:
         abort(); /* see is_of_model() */
     }
     buf_fini(&unknown.bytes);

@@ -29,6 +29,8 @@ static const struct {
     {MSG_TURN, 0, KEY_ONE},
     {MSG_DELEGATE, 0, KEY_NONE},
     {MSG_TRASH, MSG_DELIMITER | MSG_NO_SKIP, KEY_PREFIX},
+    {MSG_PLEDGE, MSG_PROMISE | MSG_RESTORE, KEY_NONE},
+    {MSG_SHARDS, 0, KEY_ONE},
 };
 
 static const struct {
@@ -256,7 +258,8 @@ static void add_block_fields(struct input *in, struct made *made, struct message
         m->flags &= MSG_RESTORE | MSG_FROM;
         m->length = made->value.len;
     }
-    if (m->kind == MSG_FETCH || m->kind == MSG_HOLD || (m->flags & MSG_FROM)) {
+    if (m->kind == MSG_FETCH || m->kind == MSG_HOLD || m->kind == MSG_PLEDGE ||
+        m->kind == MSG_SHARDS || (m->flags & MSG_FROM)) {
         for (unsigned n = input_pick(in, GRAMMAR_BLOCKS); n > 0; n--)
             block_ref_encode(&made->bytes, pick_ref(in));
         m->refs = buf_span(&made->bytes);

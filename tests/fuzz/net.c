@@ -168,7 +168,10 @@ static enum answer_kind fitting(enum message_kind kind)
     case MSG_FETCH:
     case MSG_HOLD:
     case MSG_REAP:
+    case MSG_SHARDS:
         return ANS_BLOCKS;
+    case MSG_PLEDGE:
+        return ANS_PLEDGES;
     case MSG_PAUSE:
     case MSG_RESUME:
     case MSG_VIEW:

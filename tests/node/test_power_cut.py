@@ -1,71 +1,21 @@
-"""test_power_cut.py - all nodes lose power at once, under writes over HTTP, through a mount and with write-behind.
-
-Each node has a file system on a loop device. Their images are on an outer XFS, which a cut shuts down without flushing
-its cache or journal. So the devices lose what was not flushed, and fail all further writes and flushes.
-Shutting down a node's own file system would not do: on ext4, an fdatasync can then succeed without its data."""
+"""test_power_cut.py - all nodes lose power at once, under writes over HTTP, through a mount and with write-behind."""
 import contextlib
-import fcntl
 import http.client
 import itertools
 import os
 import random
-import struct
-import subprocess
 
 import pytest
 
-from kvtest import Cluster, Threads, is_mounted, need_fuse, wait_until
+from clusters.power import LoopCluster
+from kvtest import Threads, need_fuse, wait_until
 
 pytestmark = pytest.mark.root
 
 SEED = os.environ.get("KVTEST_SEED", "1")
-FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
 SIZES = [30] * 12 + [3000] * 12 + [50_000] * 4 + [200_000, 200_000, 1_500_000, 9_000_000]  # the last has stripes
 N_CUTS = 3
 CHANGES_PER_WRITER = 40
-
-
-def mount_image(image, size, filesystem, mountpoint):
-    if not image.exists():
-        subprocess.run(["truncate", "-s", size, image], check=True)
-        subprocess.run([f"mkfs.{filesystem}", "-q", image], check=True)
-    subprocess.run(["mount", "--mkdir", "-o", "loop", image, mountpoint], check=True)
-
-
-def unmount(mountpoint):
-    def is_gone():
-        subprocess.run(["umount", "--quiet", mountpoint], check=False)
-        return not is_mounted(mountpoint)
-
-    wait_until(is_gone, 60, f"{mountpoint} is unmounted")  # an inner loop device may not be detached yet
-
-
-class LoopCluster(Cluster):
-    def plug_in(self, filesystem):
-        mount_image(self.dir / "outer", "10G", "xfs", self.dir / "disks")
-        for i in self.nodes():
-            mount_image(self.dir / f"disks/{i}", "3G", filesystem, self.data_dir(i))
-
-    def cut_power(self, freeze):
-        """Without freeze, the nodes outlive their disks for a moment."""
-        for i in self.nodes() if freeze else ():
-            self.sigstop(i)
-        fd = os.open(self.dir / "disks", os.O_RDONLY)
-        assert os.fstat(fd).st_dev != self.dir.stat().st_dev, "this would shut down the machine's own disk"
-        fcntl.ioctl(fd, FS_IOC_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
-        os.close(fd)
-        self.kill9()
-        while self.mounts:
-            self.mounts.pop().kill9()
-        self.unplug()
-
-    def unplug(self):
-        for mountpoint in *map(self.data_dir, self.nodes()), self.dir / "disks":
-            unmount(mountpoint)
-
-    def remove(self):
-        self.unplug()
-        super().remove()
 
 
 class Writer:

@@ -29,7 +29,7 @@ BUILD_PATHS = "node/kvnode", "fs/kvfs", "ctl/kvctl"
 CSI_PROGRAMS = "kvfs-csi-plugin", "kvfs-csi-provisioner", "kvfs-csi-volumes"
 # The default build needs these. A later Debian has them only if it was upgraded from 12.
 OLD_LIBRARIES = "librocksdb7.8 libhiredis0.14 libfuse3-3"
-LINKED = {"kvnode": ["RocksDB", "Snappy", "LZ4", "zlib", "bzip2", "hiredis"], "kvfs": ["libfuse"],
+LINKED = {"kvnode": ["RocksDB", "Snappy", "LZ4", "zlib", "bzip2", "hiredis", "ISA-L"], "kvfs": ["libfuse"],
           "kvctl": [], **dict.fromkeys(CSI_PROGRAMS, ["protobuf-c"])}
 OTHER_ROCKSDB = "tests/compat/test_other_rocksdb.py"
 CONFIG = "/etc/kvfs/cluster.json"
@@ -222,7 +222,7 @@ def test_the_package_upgrades_the_last_release(system, make_cluster):
     # Until the version is raised, apt does not take the new package for a later one.
     forced = "--reinstall --allow-downgrades" if version() == LATEST.name else ""
     system.sh(f"apt-get install --autoremove {forced} /new/*.deb")
-    assert not re.search("librocksdb|libhiredis|libprotobuf", system.sh("ldconfig -p"))
+    assert not re.search("librocksdb|libhiredis|libisal|libprotobuf", system.sh("ldconfig -p"))
     system.sh("kvfs --reload /mnt/kv")
     assert set(site.stop()) == {0}
     site.start_mixed(expected)

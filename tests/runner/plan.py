@@ -24,7 +24,7 @@ SCRIPTS = "node/*", "mount/*", "s3/*", "csi/*", CASES, EXPLORER
 # Each builds the previous release.
 UPGRADES = tuple(f"compat/test_{name}.py"
                  for name in """upgrade reload* compressed features contention delegations mixed_load new_archives
-                                offsite_backups tight_disks trash_upgrade wait_upgrade""".split())
+                                offsite_backups sharded tight_disks trash_upgrade wait_upgrade""".split())
 ARM64_PACKAGE = "package/test_arm64.py"
 DOWNLOAD = "package/test_release.py"  # it packages the last release too
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"

@@ -31,7 +31,7 @@ ALWAYS_PLAIN = ("compat/*", "runner/*", "whole/*", "node/test_power_cut.py", "pa
 # They stay in the first tier, although they depend on elapsed time.
 MAY_TAKE_TIME = FAULT_RUN, "node/test_power_cut.py", "unit/test_power", "compat/*"
 SAMPLES = "lint/test_elapsed.py"  # its texts are meant to be found
-ROLLING_UPGRADES = tests_of("compat", "upgrade reload compressed features wait_upgrade")
+ROLLING_UPGRADES = tests_of("compat", "upgrade reload compressed features sharded wait_upgrade")
 EXPLORER_MODES = {"behind": ("behind", 4), "race-behind": ("race-behind", 4),
                   "hard": ("hard", 2), "restart": ("restart", 2),
                   "exclusive": ("exclusive exclusive-behind", 2), "evict": ("turns+evict", 2)}  # with their sequences

@@ -17,6 +17,7 @@ import pytest
 
 from clusters.keys import start_download
 from clusters.s3 import MIB, OpenS3, SecuredS3, fails, texts
+from features.parity import store_sharded
 from host.cgroups import MemoryGroup
 from kvtest import unavailable_on_host
 
@@ -69,7 +70,7 @@ def limited_nodes(n, **arguments):
             Limited.groups = {i + 1: stack.enter_context(contextlib.closing(MemoryGroup(256))) for i in range(n)}
         except OSError as error:
             unavailable_on_host(f"a cgroup with a memory limit: {error}")
-        cluster = stack.enter_context(Limited(n, fsync="never", **arguments))
+        cluster = stack.enter_context(Limited(n, **{"fsync": "never", **arguments}))
         cluster.s3().store("box")
         yield cluster
         for i, process in cluster.procs.items():
@@ -100,6 +101,21 @@ def test_32_uploads_and_downloads_run_at_once(interface):
         port, top = (cluster.port(1), "/kv/box") if interface == "http" else (cluster.s3_port(1), "/box")
         midway = threading.Barrier(N_TRANSFERS, timeout=HANG_S)
         together(lambda i: upload_and_download(port, f"{top}/{i}", value(i), i % 2, midway))
+
+
+@pytest.mark.root
+def test_48_downloads_of_shards_run_at_once():
+    """Each node fetches from the others, and gathers shards for them."""
+    def download(i):
+        with begin(cluster.port(1 + i % 3), "GET /kv/box/sharded", "") as sock:
+            response = response_of(sock)
+            midway.wait()
+            assert response.read() == bytes(value(0))
+
+    with limited_nodes(3, fsync="always") as cluster, concurrent.futures.ThreadPoolExecutor(48) as pool:
+        store_sharded(cluster, {"box/sharded": bytes(value(0))})
+        midway = threading.Barrier(48, timeout=HANG_S)
+        list(pool.map(download, range(48)))
 
 
 def join_and_copy(cluster, step, i):

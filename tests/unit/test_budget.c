@@ -183,13 +183,13 @@ static void requests_that_need_more_do_not_deadlock(void **state)
 static void clients_and_replica_messages_cannot_starve_each_other(void **state)
 {
     (void)state;
-    assert_true(budget_take_blocks(budget, 6 * MIB));
-    assert_false(budget_take_blocks(budget, 1));
+    assert_true(budget_take_blocks(budget, BUDGET_OF_BLOCKS, 6 * MIB));
+    assert_false(budget_take_blocks(budget, BUDGET_OF_BLOCKS, 1));
     assert_int_equal(reserve(2, MIB), 0);
-    budget_give_blocks(budget, 6 * MIB);
+    budget_give_blocks(budget, BUDGET_OF_BLOCKS, 6 * MIB);
     assert_true(budget_try(&requests[3].claim, 3 * MIB, FOR_MADE_RESPONSE));
-    assert_true(budget_take_blocks(budget, 4 * MIB));
-    budget_give_blocks(budget, 4 * MIB);
+    assert_true(budget_take_blocks(budget, BUDGET_OF_BLOCKS, 4 * MIB));
+    budget_give_blocks(budget, BUDGET_OF_BLOCKS, 4 * MIB);
 }
 
 static void a_wait_fails_at_its_limit_or_at_the_stop(void **state)

@@ -11,7 +11,9 @@
 #include "tests/whole/checks/progress.h"
 #include "tests/whole/faults/faults.h"
 #include "tests/whole/invariants/findings.h"
+#include "tests/whole/invariants/pledges.h"
 #include "tests/whole/machines/cold_keys.h"
+#include "tests/whole/machines/disk.h"
 #include "tests/whole/machines/mounts.h"
 #include "tests/whole/machines/nodes.h"
 #include "tests/whole/pairs/pairs.h"
@@ -54,6 +56,9 @@ static void set_up(void)
     nodes_found();
     if (!world.has_trash)
         REQUIRE(TRASH, kvctl(NULL, "trash off") == 0, "kvctl cannot turn the trash off");
+    if (world.has_parity)
+        REQUIRE(PROGRESS, kvctl(NULL, "parity on --after %us", chance(700) ? 0U : 1U) == 0,
+                "kvctl cannot turn parity on");
     p = mount_checker();
     workloads_set_up(p);
     unmount_checker(p);
@@ -211,6 +216,17 @@ static void check_leftovers(struct program *p)
     await_empty_disks();
 }
 
+/* The checks that follow then read what was rebuilt. */
+static void turn_parity_off(void)
+{
+    REQUIRE(PROGRESS,
+            kvctl(NULL, "parity off") == 0 && kvctl(NULL, "wait parity --timeout 120") == 0,
+            "kvctl cannot turn parity off");
+    for (const struct node *n = world.nodes; n < world.nodes + NODES_MAX; n++)
+        REQUIRE(PROGRESS, n->role != NODE_MEMBER || disk_shelf(n->disk)->totals.shard_len == 0,
+                "%s keeps shards after parity off", n->machine->name);
+}
+
 static bool has_mode(const char *part)
 {
     for (const struct seat *s = world.seats; s < world.seats + world.n_seats; s++)
@@ -224,7 +240,8 @@ static bool is_wanted(void)
 {
     const char *copies = getenv("KVFS_SIM_COPIES"), *mode = getenv("KVFS_SIM_MODE");
 
-    return faults_are_wanted() && (mode == NULL || has_mode(mode)) &&
+    return faults_are_wanted() && (world.has_parity || getenv("KVFS_SIM_PARITY") == NULL) &&
+           (mode == NULL || has_mode(mode)) &&
            (copies == NULL || strchr(copies, '0' + (int)world.n_replicas) != NULL);
 }
 
@@ -244,6 +261,9 @@ void scenario_run(void *unused)
     check_on_old_mounts();
     unmount_all();
     await_repair();
+    pledges_await_protection(NULL);
+    if (world.has_parity && chance(300))
+        turn_parity_off();
     trace(TRACE_CALLS, "--- a new mount checks and deletes all files");
     p = mount_checker();
     workloads_check(p);

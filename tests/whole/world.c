@@ -136,7 +136,7 @@ static void draw_seats(void)
 static void draw_pace(void)
 {
     bool is_long = world.n_seats <= 6 && chance(faults_include(SLOWS_TRANSFERS) ? 600 : 50);
-    bool has_large_values = chance(faults_include(SLOWS_TRANSFERS) ? 900 : 250);
+    bool has_large_values = chance(faults_include(SLOWS_TRANSFERS) || world.has_parity ? 900 : 250);
     uint64_t n_steps = draw_between(300, 800), n_programs = 1;
 
     for (unsigned i = 0; i < world.n_seats; i++)
@@ -192,7 +192,7 @@ uint64_t __wrap_memory_budget(enum memory_use use)
 /* Short leases and ages let the nodes' background tasks run beside the programs. */
 static void draw_settings(void)
 {
-    bool has_short_leases = chance(300);
+    bool has_short_leases = chance(world.has_parity ? 800 : 300);
 
     world.has_tokens = chance(200);
     world.timeout_s = has_short_leases ? 2 : 5;
@@ -258,6 +258,8 @@ void world_draw(void)
     (chance(250) ? draw_small_cluster : draw_usual_cluster)();
     world.ring = (struct ring_size){world.n_founders, world.n_replicas};
     world.spares_majority = chance(350);
+    world.has_parity = world.replicas_min >= REPLICAS_USUAL && chance(250);
+    tally_add(TOPIC_WORLD, "parity", world.has_parity);
     faults_draw();
     draw_seats();
     draw_pace();

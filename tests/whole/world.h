@@ -139,6 +139,7 @@ struct world {
     unsigned timeout_s;
     unsigned lock_lease_s;
     unsigned block_lease_s, tombstone_age_s, scrub_period_s, clock_wait_s; /* 0: the default */
+    bool has_parity;
     bool has_trash;    /* otherwise it is off, so that blocks and tombstones go amid the faults */
     unsigned page_len; /* keys in a node's page, and in a step of its collector; 0: the default */
     enum encodings encodings;

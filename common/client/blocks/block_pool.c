@@ -130,11 +130,23 @@ static bool has_arrived(struct block_pool *pool, struct block_ref ref)
            (pool->omitted != 0 && block_map_find(&pool->excerpts, ref) != NULL);
 }
 
+static void forget_arrived(struct block_pool *pool)
+{
+    unsigned n_missing = 0;
+
+    for (unsigned i = 0; i < pool->n_missing; i++) {
+        if (!has_arrived(pool, pool->missing[i])) {
+            pool->stripes[n_missing] = pool->stripes[i];
+            pool->missing[n_missing++] = pool->missing[i];
+        }
+    }
+    pool->n_missing = n_missing;
+}
+
 int block_pool_add_list(struct block_pool *pool, struct value list)
 {
     struct block_list blocks;
     struct block b;
-    unsigned n_missing = 0;
     int err = block_list_open(value_span(list), &blocks);
 
     if (err < 0)
@@ -147,13 +159,19 @@ int block_pool_add_list(struct block_pool *pool, struct value list)
         if (added < 0)
             err = added;
     }
-    for (unsigned i = 0; i < pool->n_missing; i++) {
-        if (!has_arrived(pool, pool->missing[i])) {
-            pool->stripes[n_missing] = pool->stripes[i];
-            pool->missing[n_missing++] = pool->missing[i];
-        }
-    }
-    pool->n_missing = n_missing;
+    forget_arrived(pool);
+    return err;
+}
+
+int block_pool_give_up(struct block_pool *pool, unsigned n)
+{
+    int err = pool->takes_placeholders ? 0 : -EBADMSG;
+
+    for (unsigned i = 0; err == 0 && i < n; i++)
+        err = pool->missing[i].level > 0
+                  ? -EBADMSG
+                  : block_map_add(&pool->held, pool->missing[i], (struct value){0});
+    forget_arrived(pool);
     return err;
 }
 

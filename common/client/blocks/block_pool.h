@@ -16,9 +16,10 @@ struct block_pool {
     struct block_ref missing[BLOCK_FETCH_MAX];
     uint32_t stripes[BLOCK_FETCH_MAX]; /* of those */
     unsigned n_missing;
-    uint32_t omitted;      /* the parts (sketch.h) that no missing data block needs */
-    bool is_striped;       /* the value is known to have several stripes */
-    bool keeps_compressed; /* data blocks are held in their stored form (compressed.h) */
+    uint32_t omitted;        /* the parts (sketch.h) that no missing data block needs */
+    bool is_striped;         /* the value is known to have several stripes */
+    bool keeps_compressed;   /* data blocks are held in their stored form (compressed.h) */
+    bool takes_placeholders; /* see block_pool_give_up() */
 };
 
 /*
@@ -37,6 +38,11 @@ bool block_pool_peek(struct block_pool *pool, struct block_ref ref, struct value
  */
 int block_pool_get_excerpt(struct block_pool *pool, struct block_ref ref, uint64_t offset,
                            uint32_t omitted, struct value *out);
+/*
+ * Takes the first n missing blocks for empty ones. 0, -ENOMEM, or -EBADMSG if the pool takes no
+ * placeholders, or one is an index block.
+ */
+int block_pool_give_up(struct block_pool *pool, unsigned n);
 /* Moves the missing blocks with the first one's preferred replica forward. Returns their number. */
 unsigned block_pool_group(struct block_pool *pool, unsigned n_replicas);
 /*

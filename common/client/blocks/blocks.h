@@ -67,8 +67,9 @@ struct transfer_args {
     struct span key;
     struct block_ref root;
     unsigned node;
-    bool restore;        /* the node recovers: see MSG_RESTORE */
-    uint32_t timeout_ms; /* without progress; 0: the client's */
+    bool restore;           /* the node recovers: see MSG_RESTORE */
+    bool skips_lost_blocks; /* with restore: sends empty ones for data that no replica can read */
+    uint32_t timeout_ms;    /* without progress; 0: the client's */
     /*
      * If set, called with done()'s arg after each batch of blocks. Returns the monotonic time until
      * which the transfer pauses; that does not count against the timeout.

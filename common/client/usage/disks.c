@@ -1,9 +1,11 @@
 /* disks.c - combines the nodes' disks by replica set. */
 #include "common/client/usage/disks.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #include "common/base/minmax.h"
+#include "common/proto/encodings/parity_setting.h"
 
 #define UNKNOWN UINT64_MAX
 
@@ -63,6 +65,17 @@ uint64_t disks_room_for(const struct health *h, struct span key)
     room = of_majority(disks, n);
     free(disks);
     return room;
+}
+
+int disks_refuse(const struct health *h, struct span key, struct err *why)
+{
+    const struct ring *ring = health_layout(h)->ring;
+    bool is_held_up = false;
+
+    for (unsigned i = 0; i < ring_n_replicas(ring); i++)
+        is_held_up |= health_get(h, ring_replicas(ring, key)[i]).is_held_up;
+    return err_set(why, -ENOSPC, "no space left on a majority of the key's replicas%s",
+                   is_held_up ? PARITY_HELD_UP_TEXT : "");
 }
 
 /* A node that holds a tenth of all keys is full when the cluster holds ten times its disk. */

@@ -9,10 +9,11 @@
 
 /* A write that leaves this much room needs no fresh figures from the nodes. */
 #define DISKS_AMPLE_ROOM (UINT64_C(64) << 20)
-#define DISKS_ARE_FULL "no space left on a majority of the key's replicas"
 
 /* Returns the bytes that can be written to this key; UINT64_MAX if its replicas have not said. */
 uint64_t disks_room_for(const struct health *h, struct span key);
+/* Says that there is too little, with the remedy if parity is the cause. Returns -ENOSPC. */
+int disks_refuse(const struct health *h, struct span key, struct err *why);
 
 /* In bytes of one copy, for data that spreads over the ring, until a replica set is full. */
 struct capacity {

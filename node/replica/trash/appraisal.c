@@ -16,6 +16,8 @@
 #include "common/proto/record.h"
 #include "node/replica/tables/leases.h"
 #include "node/replica/trash/ages.h"
+#include "node/store/feature.h"
+#include "node/store/pledges.h"
 
 #define SAMPLE_SIZE 1024U
 #define SAMPLE_MAX (2 * SAMPLE_SIZE)
@@ -23,6 +25,11 @@
 #define READ_STEP 32U  /* blocks of the sample */
 
 enum phase { OF_ENTRIES, OF_OTHERS, OF_SAMPLE };
+
+/* Of the lengths read. */
+struct sums {
+    uint64_t plain, of_squares;
+};
 
 struct appraisal {
     struct store *store;
@@ -35,7 +42,7 @@ struct appraisal {
     uint64_t n_blocks, n_drawn; /* with repetitions, which free nothing more */
     struct id_map sole;         /* the drawn blocks that no other key is known to have */
     unsigned n_sample, n_read;
-    uint64_t sum, sum_of_squares; /* of the lengths read */
+    struct sums all, unpledged;
     struct block_ref sample[SAMPLE_MAX];
     uint8_t bytes[BLOCK_LEN_MAX], compressed[BLOCK_LEN_MAX];
 };
@@ -188,20 +195,29 @@ static int walk(struct appraisal *a)
 
 /* --- the sample --- */
 
+static void add_len(struct sums *s, uint64_t len)
+{
+    s->plain += len;
+    s->of_squares += len * len;
+}
+
 /* A store that compresses will do so to a plain block, or has done so inside its tables. */
 static int read_sample(struct appraisal *a, struct block_ref ref)
 {
     struct block b = {.ref = ref};
     int err = load(a, ref, &b.bytes);
     uint64_t len = b.bytes.len;
+    uint8_t state = PLEDGE_NONE;
 
+    if (err == 0 && a->store->pledges != NULL && feature_is_used(a->store, FEATURE_SHARDS))
+        err = a->store->pledges->states(a->store, &ref, 1, false, &state);
     if (len > 0 && a->store->compresses && !block_is_compressed(&b)) {
         struct span shrunk = block_compress(&(struct compressor){0}, &b, a->compressed);
 
         len = shrunk.len > 0 ? shrunk.len : len;
     }
-    a->sum += len;
-    a->sum_of_squares += len * len;
+    add_len(&a->all, len);
+    add_len(&a->unpledged, state == PLEDGE_NONE ? len : 0);
     return err;
 }
 
@@ -214,14 +230,14 @@ static uint64_t square_root(uint64_t n)
     return root;
 }
 
-static uint64_t estimate_gain(const struct appraisal *a)
+static uint64_t estimate_gain(const struct appraisal *a, struct sums s)
 {
     uint64_t n = a->n_drawn, mean, variance;
 
     if (n == a->n_blocks || n == 0)
-        return a->sum;
-    mean = a->sum / n;
-    variance = a->sum_of_squares / n - mean * mean;
+        return s.plain;
+    mean = s.plain / n;
+    variance = s.of_squares / n - mean * mean;
     return a->n_blocks * (mean - min_u64(mean, 2 * square_root(variance / n)));
 }
 
@@ -239,6 +255,7 @@ int appraisal_step(struct appraisal *a, struct appraised *out)
     }
     if (err < 0 || a->n_read < a->n_sample)
         return err;
-    *out = (struct appraised){a->n_blocks * BLOCK_LEN_MAX, estimate_gain(a)};
+    *out = (struct appraised){a->n_blocks * BLOCK_LEN_MAX, estimate_gain(a, a->all),
+                              estimate_gain(a, a->unpledged)};
     return 1;
 }

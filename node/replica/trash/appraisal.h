@@ -15,8 +15,9 @@ struct appraisal *appraisal_new(struct store *s, uint64_t tree_len);
 void appraisal_free(struct appraisal *a); /* accepts NULL */
 
 struct appraised {
-    uint64_t tree_len; /* of the entries' trees, in whole blocks */
-    uint64_t gain;     /* rather too little than too much */
+    uint64_t tree_len;       /* of the entries' trees, in whole blocks */
+    uint64_t gain;           /* rather too little than too much */
+    uint64_t unpledged_gain; /* of that: what is freed without the other nodes */
 };
 /* Returns 0 if there is more to do, 1 with *out, or -errno. */
 int appraisal_step(struct appraisal *a, struct appraised *out);

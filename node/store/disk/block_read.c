@@ -7,11 +7,11 @@
 
 #include <errno.h>
 #include <stddef.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "node/store/disk/block_rows.h"
+#include "node/store/feature.h"
 
 /* One call of blocks_get(). */
 struct reading {
@@ -19,7 +19,8 @@ struct reading {
     const struct block_ref *refs;
     int *lens;
     unsigned n, done;
-    uint8_t *to; /* where block `done` goes */
+    uint8_t hidden; /* a block with this flag counts as absent */
+    uint8_t *to;    /* where block `done` goes */
 };
 
 static void advance(struct reading *r, int len)
@@ -66,7 +67,7 @@ static int read_packed(struct reading *r, struct location first)
         struct location at = followers[i];
 
         if (block_queue_get(s->queue, r->refs[end], NULL) >= 0 || at.kind != LOCATION_PACK ||
-            at.pack != first.pack || at.offset != first.offset + len)
+            at.pack != first.pack || at.offset != first.offset + len || (at.flags & r->hidden))
             break;
         r->lens[end] = (int)at.len;
         len += at.len;
@@ -114,9 +115,14 @@ static int read_next(struct reading *r)
         return 0;
     }
     for (unsigned i = 0; i < GET_TRIES && at.kind == LOCATION_INLINE; i++) {
-        ret = read_inline(r);
+        /* Only the location tells whether a data block is retired. */
+        ret = ref.level > 0 || i > 0 || !feature_is_used(&r->disk->base, FEATURE_SHARDS)
+                  ? read_inline(r)
+                  : 0;
         if (ret == 0)
             ret = location_get(r->disk->rocks, ref, &at);
+        if (at.flags & r->hidden)
+            at.kind = LOCATION_ABSENT;
         if (ret != 0)
             return ret < 0 ? ret : 0;
     }
@@ -126,17 +132,28 @@ static int read_next(struct reading *r)
     return 0;
 }
 
-int disk_blocks_get(struct store *base, const struct block_ref *refs, unsigned n, uint8_t *out,
-                    int *lens)
+static int read_all(struct reading r)
 {
-    struct reading r = {.disk = disk_of(base), .refs = refs, .lens = lens, .n = n, .to = out};
     int err = 0;
 
     pthread_rwlock_rdlock(&r.disk->pack_readers);
-    while (r.done < n && err == 0)
+    while (r.done < r.n && err == 0)
         err = read_next(&r);
     pthread_rwlock_unlock(&r.disk->pack_readers);
     return err;
+}
+
+int disk_blocks_get(struct store *base, const struct block_ref *refs, unsigned n, uint8_t *out,
+                    int *lens)
+{
+    return read_all(
+        (struct reading){disk_of(base), refs, lens, n, .hidden = IS_RETIRED, .to = out});
+}
+
+int disk_blocks_get_with_retired(struct store *base, const struct block_ref *refs, unsigned n,
+                                 uint8_t *out, int *lens)
+{
+    return read_all((struct reading){disk_of(base), refs, lens, n, .to = out});
 }
 
 int disk_blocks_has(struct store *base, const struct block_ref *refs, unsigned n, bool *has)
@@ -149,7 +166,7 @@ int disk_blocks_has(struct store *base, const struct block_ref *refs, unsigned n
 
         if (block_queue_get(s->queue, refs[i], NULL) < 0)
             err = location_get(s->rocks, refs[i], &at);
-        has[i] = at.kind != LOCATION_ABSENT;
+        has[i] = at.kind != LOCATION_ABSENT && !(at.flags & IS_RETIRED);
     }
     return err;
 }
@@ -158,16 +175,7 @@ int disk_blocks_list(struct store *base, struct block_ref after, struct block_re
                      unsigned cap)
 {
     struct disk *s = disk_of(base);
-    struct row_key *keys = calloc(cap, sizeof(*keys));
-    int n;
+    int err = disk_blocks_flush(s);
 
-    if (keys == NULL)
-        return -ENOMEM;
-    n = disk_blocks_flush(s);
-    if (n == 0)
-        n = row_list(s->rocks, row_of_block(ROW_LOCATION, after), keys, cap);
-    for (int i = 0; i < n; i++)
-        out[i] = row_ref(keys[i]);
-    free(keys);
-    return n;
+    return err < 0 ? err : location_list(s->rocks, after, IS_RETIRED, 0, out, cap);
 }

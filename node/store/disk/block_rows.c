@@ -32,6 +32,13 @@ struct row_key row_of_plain_pack(uint64_t pack)
     return key_of(ROW_PLAIN_PACK, &rest, sizeof(rest));
 }
 
+struct row_key row_of_whole_pack(struct queue_place at)
+{
+    uint64_t rest[] = {htobe64(at.written_s), htole64(at.pack)};
+
+    return key_of(ROW_WHOLE_PACK, rest, sizeof(rest));
+}
+
 struct row_key row_of_garbage(uint64_t pack, uint64_t id)
 {
     uint64_t rest[] = {htole64(pack), htole64(id)};
@@ -54,6 +61,14 @@ uint64_t row_pack(struct row_key key)
     struct cursor c = cursor_of(span_of(key.bytes + 1, sizeof(uint64_t)));
 
     return cursor_u64(&c);
+}
+
+struct queue_place row_place(struct row_key key)
+{
+    uint64_t rest[2];
+
+    memcpy(rest, key.bytes + 1, sizeof(rest));
+    return (struct queue_place){be64toh(rest[0]), le64toh(rest[1])};
 }
 
 int row_get(struct rocks *r, struct row_key key, struct rocks_slice *out)
@@ -98,12 +113,15 @@ static struct location location_decode(struct span row)
     struct location at = {.kind = LOCATION_INLINE, .len = cursor_u16(&c)};
 
     at.saved_len = cursor_u16(&c);
-    if (cursor_left(&c) > 0) {
+    if (cursor_left(&c) > 1) {
         at.kind = LOCATION_PACK;
         at.pack = cursor_u64(&c);
         at.offset = cursor_u32(&c);
     }
-    if (c.err < 0 || cursor_left(&c) > 0 || at.len + at.saved_len > BLOCK_LEN_MAX)
+    if (cursor_left(&c) > 0)
+        at.flags = cursor_u8(&c);
+    if (c.err < 0 || cursor_left(&c) > 0 || at.flags > BLOCK_FLAGS_ALL ||
+        at.len + at.saved_len > BLOCK_LEN_MAX)
         return (struct location){.kind = LOCATION_CORRUPT};
     return at;
 }
@@ -150,11 +168,37 @@ int location_scan(struct rocks *r, const struct block_ref *refs, unsigned n, str
     return err < 0 ? err : (int)i;
 }
 
+int location_list(struct rocks *r, struct block_ref after, uint8_t mask, uint8_t wanted,
+                  struct block_ref *out, unsigned cap)
+{
+    const uint8_t next_kind = ROW_LOCATION + 1;
+    struct rocks_iter *it = rocks_iter_below(r, ROCKS_STATE, span_of(&next_kind, 1));
+    struct row_key first = row_of_block(ROW_LOCATION, after);
+    struct span from = span_of(first.bytes, first.len);
+    unsigned n = 0;
+    int err;
+
+    if (it == NULL)
+        return -ENOMEM;
+    for (rocks_iter_seek(it, from); n < cap && rocks_iter_valid(it); rocks_iter_next(it)) {
+        struct span key = rocks_iter_key(it);
+
+        if (key.len == from.len && !span_eq(key, from) &&
+            (location_decode(rocks_iter_value(it)).flags & mask) == wanted)
+            out[n++] = block_ref_at(span_of(key.data + 1, key.len - 1), 0);
+    }
+    err = rocks_iter_err(it);
+    rocks_iter_free(it);
+    return err < 0 ? err : (int)n;
+}
+
 void location_put(struct rocks_batch *b, struct block_ref ref, struct location at)
 {
     uint32_t row[] = {htole32(at.len | at.saved_len << 16), htole32((uint32_t)at.pack),
-                      htole32((uint32_t)(at.pack >> 32)), htole32(at.offset)};
+                      htole32((uint32_t)(at.pack >> 32)), htole32(at.offset), 0};
+    size_t n_words = at.kind == LOCATION_PACK ? 4 : 1;
 
+    row[n_words] = htole32(at.flags);
     row_put(b, row_of_block(ROW_LOCATION, ref),
-            span_of(row, at.kind == LOCATION_PACK ? sizeof(row) : sizeof(row[0])));
+            span_of(row, n_words * sizeof(row[0]) + (at.flags != 0)));
 }

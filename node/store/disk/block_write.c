@@ -13,36 +13,75 @@
 #define PACK_LEN_MIN (256u << 10)
 #define STATE_SAVED "saved"
 
-/* One write in the making. Only the writer of the queue makes one, so its lookups stay true. */
-struct change {
-    struct disk *disk;
-    struct rocks_batch *batch;
-    struct location noted; /* the last location whose pack got a ROW_GARBAGE */
-    int64_t n_saved;       /* more bytes than before, by compression */
-};
-
 static bool is_data(const struct block *b)
 {
     return b->ref.level == 0;
 }
 
-/* Turns the stored copy of a block, if there is one, into garbage. */
-static int discard(struct change *c, struct block_ref ref)
+static void count(struct change *c, struct location at, int64_t sign)
+{
+    c->n_saved += at.flags & IS_SHARD ? 0 : sign * at.saved_len;
+    pledge_totals_add(&c->totals, sign, at.flags, at.len, at.saved_len);
+}
+
+void change_discard(struct change *c, struct block_ref ref, struct location at)
 {
     struct disk *s = c->disk;
-    struct location at;
-    int err = location_get(s->rocks, ref, &at);
 
-    if (err < 0 || at.kind == LOCATION_ABSENT)
-        return err;
+    if (at.kind == LOCATION_ABSENT)
+        return;
     row_delete(c->batch, row_of_block(ROW_LOCATION, ref));
-    c->n_saved -= at.saved_len;
+    if (at.flags & IS_RETIRED)
+        row_delete(c->batch, row_of_block(ROW_RETIRED, ref));
+    count(c, at, -1);
     if (at.kind != LOCATION_PACK) {
         row_delete(c->batch, row_of_block(ROW_BYTES, ref));
         atomic_fetch_add(&s->inline_garbage, at.len);
     } else if (c->noted.kind != LOCATION_PACK || c->noted.pack != at.pack) {
         row_put(c->batch, row_of_garbage(at.pack, value_dir_next_id(s->values)), (struct span){0});
         c->noted = at;
+    }
+}
+
+void change_add_flags(struct change *c, struct block_ref ref, struct location at, uint8_t flags)
+{
+    if (flags & ~at.flags & IS_RETIRED) {
+        row_put(c->batch, row_of_block(ROW_RETIRED, ref), (struct span){0});
+        c->counts.n_retirements++;
+    }
+    count(c, at, -1);
+    at.flags |= flags;
+    count(c, at, 1);
+    location_put(c->batch, ref, at);
+}
+
+static bool is_repeated(const struct block *blocks, unsigned i)
+{
+    for (unsigned k = 0; k < i; k++)
+        if (block_ref_eq(blocks[k].ref, blocks[i].ref))
+            return true;
+    return false;
+}
+
+/* Discards the stored copy of data block i, and sets the flags and savings of the one at *at. */
+static int supersede(struct change *c, const struct block *blocks, unsigned i, struct location *at)
+{
+    struct block_ref ref = blocks[i].ref;
+    struct location old;
+    int err = location_get(c->disk->rocks, ref, &old);
+
+    if (err < 0)
+        return err;
+    if ((old.flags & ~IS_PLEDGED) && is_repeated(blocks, i)) /* the totals must stay exact */
+        old.flags = IS_PLEDGED;
+    change_discard(c, ref, old);
+    c->counts.n_revivals += flags_revive(old.flags);
+    at->flags = flags_after_put(old.flags);
+    if (c->puts_shards) {
+        if (!flags_allow_replace(old.flags) || old.len < at->len)
+            return -EAGAIN;
+        at->flags |= IS_SHARD;
+        at->saved_len = old.len - at->len;
     }
     return 0;
 }
@@ -75,12 +114,13 @@ static int add_rows(struct change *c, const struct block *blocks, unsigned n,
         struct location at = {.kind = LOCATION_INLINE, .len = (uint32_t)b->bytes.len};
 
         at.saved_len = (uint32_t)block_plain_len(b) - at.len;
-        c->n_saved += at.saved_len;
         if (is_data(b)) /* an index block is never in a pack, so its rows are just replaced */
-            err = discard(c, b->ref);
+            err = supersede(c, blocks, i, &at);
+        count(c, at, 1);
         if (pack != NULL && is_data(b)) {
-            at =
-                (struct location){LOCATION_PACK, at.len, offset, value_file_id(pack), at.saved_len};
+            at.kind = LOCATION_PACK;
+            at.pack = value_file_id(pack);
+            at.offset = offset;
             offset += at.len;
             block_ref_encode(&packed, b->ref);
         } else {
@@ -115,12 +155,14 @@ static int change_write(struct change *c)
     uint64_t n_saved = sum > 0 ? (uint64_t)sum : 0, row = htole64(n_saved);
     int err;
 
+    disk_pledges_prepare(c);
     if (c->n_saved != 0)
         rocks_batch_put(c->batch, ROCKS_STATE, span_str(STATE_SAVED), span_of(&row, sizeof(row)),
                         (struct span){0});
     err = disk_write(c->disk, c->batch);
     if (err == 0)
         atomic_store(&c->disk->n_saved, n_saved);
+    disk_pledges_publish(c, err);
     return err;
 }
 
@@ -152,8 +194,7 @@ int disk_blocks_flush(struct disk *s)
     return err;
 }
 
-/* Begins a change that comes after all queued blocks. On success, change_end() must follow. */
-static int change_begin(struct disk *s, struct change *out)
+int change_begin(struct disk *s, struct change *out)
 {
     int err = disk_blocks_flush(s);
 
@@ -166,25 +207,33 @@ static int change_begin(struct disk *s, struct change *out)
     return 0;
 }
 
-/* Writes the change, unless err says that making it has failed. */
-static int change_end(struct change *c, int err)
+int change_end(struct change *c, int err)
 {
     if (err == 0 && !rocks_batch_is_empty(c->batch))
         err = change_write(c);
+    else if (err == 0)
+        disk_pledges_publish(c, 0);
     block_queue_release(c->disk->queue);
     rocks_batch_free(c->batch);
     return err;
 }
 
+/* n_revivals is NULL unless the blocks are shards: see replace() in pledges.h. */
 static int put_rows(struct disk *s, const struct block *blocks, unsigned n,
-                    const struct store_file *pack)
+                    const struct store_file *pack, const uint64_t *n_revivals)
 {
-    bool is_promising = pack != NULL && s->base.compresses && plain_pack_is_promising(blocks, n);
+    bool is_whole_pack = pack != NULL && n_revivals == NULL;
+    bool is_promising = is_whole_pack && s->base.compresses && plain_pack_is_promising(blocks, n);
     struct change c;
     int err = change_begin(s, &c);
 
     if (err < 0)
         return err;
+    c.puts_shards = n_revivals != NULL;
+    if (c.puts_shards && *n_revivals != s->pledges.counts.n_revivals)
+        return change_end(&c, -EAGAIN);
+    if (is_whole_pack)
+        whole_packs_add(&c, value_file_id(pack));
     if (is_promising)
         row_put(c.batch, row_of_plain_pack(value_file_id(pack)), (struct span){0});
     err = change_end(&c, add_rows(&c, blocks, n, pack));
@@ -216,13 +265,13 @@ static int fill_pack(struct store_file *pack, const struct block *blocks, unsign
 
 /* Takes the file, which has just been begun. */
 static int finish_pack(struct disk *s, struct store_file *pack, const struct block *blocks,
-                       unsigned n)
+                       unsigned n, const uint64_t *n_revivals)
 {
     int err = fill_pack(pack, blocks, n);
 
     if (err == 0) {
-        err = put_rows(s, blocks, n, pack);
-        if (err < 0 && err != -ENOMEM)
+        err = put_rows(s, blocks, n, pack, n_revivals);
+        if (err < 0 && err != -ENOMEM && err != -EAGAIN)
             disk_doubt_file(s, pack, err);
     }
     if (err == 0)
@@ -243,11 +292,12 @@ static int put_pack(struct disk *s, const struct block *blocks, unsigned n, uint
     if (err == 0 && caching == UNCACHED)
         value_file_skip_cache(pack);
     if (err == 0)
-        err = finish_pack(s, pack, blocks, n);
+        err = finish_pack(s, pack, blocks, n, NULL);
     return err == -EDQUOT ? -ENOSPC : err;
 }
 
-int disk_blocks_repack(struct disk *s, const struct block *blocks, unsigned n)
+int disk_blocks_repack(struct disk *s, const struct block *blocks, unsigned n,
+                       const uint64_t *n_revivals)
 {
     struct store_file *pack = NULL;
     uint64_t len = 0;
@@ -259,7 +309,7 @@ int disk_blocks_repack(struct disk *s, const struct block *blocks, unsigned n)
     if (err < 0)
         return err;
     value_file_force_sync(pack);
-    return finish_pack(s, pack, blocks, n);
+    return finish_pack(s, pack, blocks, n, n_revivals);
 }
 
 static int put(struct disk *s, const struct block *blocks, unsigned n, bool sync,
@@ -281,7 +331,7 @@ static int put(struct disk *s, const struct block *blocks, unsigned n, bool sync
     if (len > 0 && !reserve_admits(s->reserve, len, true))
         return -ENOSPC;
     if (!block_queue_add(s->queue, blocks, n))
-        return put_rows(s, blocks, n, NULL);
+        return put_rows(s, blocks, n, NULL, NULL);
     return sync ? disk_blocks_flush(s) : 0;
 }
 
@@ -301,7 +351,7 @@ int disk_blocks_put_essential(struct store *base, const struct block *blocks, un
 
     (void)sync; /* the rows are written at once */
     reserve_yield(s->reserve);
-    return put_rows(s, blocks, n, NULL);
+    return put_rows(s, blocks, n, NULL, NULL);
 }
 
 int disk_blocks_drop(struct store *base, const struct block_ref *refs, unsigned n)
@@ -314,7 +364,14 @@ int disk_blocks_drop(struct store *base, const struct block_ref *refs, unsigned 
     err = change_begin(s, &c);
     if (err < 0)
         return err;
-    for (unsigned i = 0; i < n && err == 0; i++)
-        err = discard(&c, refs[i]);
+    for (unsigned i = 0; i < n && err == 0; i++) {
+        struct location at = {.kind = LOCATION_ABSENT};
+
+        err = location_get(s->rocks, refs[i], &at);
+        if (flags_after_drop(at.flags) != 0)
+            change_add_flags(&c, refs[i], at, flags_after_drop(at.flags));
+        else
+            change_discard(&c, refs[i], at);
+    }
     return change_end(&c, err);
 }

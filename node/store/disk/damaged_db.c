@@ -14,7 +14,7 @@
 
 #include "common/base/log.h"
 #include "node/store/data_dir.h"
-#include "node/store/disk/doubt.h"
+#include "node/store/disk/wal/doubt.h"
 #include "node/store/disk/feature_file.h"
 #include "node/store/disk/store_disk.h"
 #include "node/store/disk/table_list.h"

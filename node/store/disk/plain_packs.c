@@ -92,7 +92,7 @@ static int repack(struct disk *s, struct repacking *r)
         blocks[i].bytes.data = r->bytes.data + offset;
         offset += blocks[i].bytes.len;
     }
-    return reserve_has_room(s->reserve) ? disk_blocks_repack(s, blocks, n) : -ENOSPC;
+    return reserve_has_room(s->reserve) ? disk_blocks_repack(s, blocks, n, NULL) : -ENOSPC;
 }
 
 /* Returns 1 if the pack was rewritten, 0 if it is to stay as it is, or -errno. */

@@ -62,6 +62,16 @@ struct disk {
 
     _Atomic uint64_t n_saved;  /* the state "saved"; changed by the writer of the queue */
     struct plain_packs plain_packs;
+    struct {
+        pthread_mutex_t lock; /* for these two, unless the writer of the queue reads them */
+        struct pledge_totals totals; /* the state "pledges" */
+        struct pledge_counts counts;
+    } pledges;
+    struct {
+        /* The state "whole-packs"; changed by the writer of the queue. */
+        enum { WHOLE_PACKS_NONE, WHOLE_PACKS_NEW, WHOLE_PACKS_ALL } extent;
+        struct row_key after; /* the last old pack that was added; empty: none */
+    } whole_packs;
 };
 
 static inline struct disk *disk_of(struct store *s)

@@ -13,7 +13,7 @@
 #include "node/store/data_dir.h"
 #include "node/store/disk/blocks.h"
 #include "node/store/disk/boot_mark.h"
-#include "node/store/disk/doubt.h"
+#include "node/store/disk/wal/doubt.h"
 #include "node/store/disk/feature_file.h"
 #include "node/store/disk/store_disk.h"
 #include "node/store/feature.h"
@@ -49,6 +49,7 @@ void disk_close(struct store *base)
         close(s->lock_fd);
     block_queue_free(s->queue);
     pthread_mutex_destroy(&s->denied_lock);
+    pthread_mutex_destroy(&s->pledges.lock);
     pthread_rwlock_destroy(&s->pack_readers);
     free(s->dir);
     free(s);
@@ -229,6 +230,8 @@ static int open_parts(struct disk *s, bool lossy, bool *fresh, struct err *err)
         ret = check_format(s, fresh, err);
     if (ret == 0)
         disk_blocks_load_saved(s);
+    if (ret == 0 && ((ret = disk_pledges_load(s)) < 0 || (ret = whole_packs_load(s)) < 0))
+        err_set(err, ret, "%s: cannot read the state of parity: %s", s->dir, strerror(-ret));
     if (ret == 0)
         s->db_fd = open(db, O_PATH | O_DIRECTORY | O_CLOEXEC);
 out:
@@ -252,8 +255,10 @@ int disk_new(const char *dir, enum store_fsync mode, struct disk **out)
         return -ENOMEM;
     }
     s->base.ops = &disk_ops;
+    s->base.pledges = &disk_pledge_ops;
     s->mode = mode;
     pthread_mutex_init(&s->denied_lock, NULL);
+    pthread_mutex_init(&s->pledges.lock, NULL);
     s->pack_readers = (pthread_rwlock_t)PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
     s->lock_fd = s->db_fd = -1;
     *out = s;

@@ -375,7 +375,7 @@ struct sim_node {
     bool refuses; /* connections, although it is up */
     /* in a steady cluster: */
     uint64_t delay_us, blocks_us;   /* of each request; further, of one with blocks */
-    unsigned n_calls[MSG_TRASH + 1]; /* requests sent to it, by kind */
+    unsigned n_calls[MSG_SHARDS + 1]; /* requests sent to it, by kind */
     uint64_t n_value_bytes;         /* of the values and blocks in those */
     struct sim_link wire;
     struct timer restart, trapped, collect, turns_timer;

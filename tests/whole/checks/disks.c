@@ -6,6 +6,7 @@
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
 #include "common/proto/record.h"
+#include "node/store/shard.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/machines/nodes.h"
@@ -65,6 +66,8 @@ static bool is_tree_intact(struct store *s, struct block_ref root)
         return true;
     (void)s->ops->blocks_get(s, &root, 1, bytes, &len);
     block = span_of(bytes, len > 0 ? (size_t)len : 0);
+    if (block_is_shard(&(struct block){root, .bytes = block}))
+        return true;
     if (len < 0 || block_expand(&(struct block){root, .bytes = block}, plain) < 0)
         return false;
     for (unsigned i = 0; root.level > 0 && i < block_n_refs(block); i++)
@@ -190,7 +193,8 @@ static bool have_no_blocks(struct err *why)
         struct block_ref ref;
 
         if (n->role == NODE_MEMBER &&
-            store_of(n)->ops->blocks_list(store_of(n), BLOCK_HOLE, &ref, 1) != 0)
+            (store_of(n)->ops->blocks_list(store_of(n), BLOCK_HOLE, &ref, 1) != 0 ||
+             disk_shelf(n->disk)->totals.n_pledged != 0))
             return err_set(why, 0, "blocks on %s are left over", n->machine->name);
     }
     return true;

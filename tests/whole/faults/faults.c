@@ -95,7 +95,7 @@ static void add_companions(void)
 {
     if (faults_include(LOSES_COPIES) && world.n_replicas > 1 && chance(300))
         add_all_with(LOSES_COPIES);
-    if ((faults_include(REVERTS_DISKS) && chance(300)) ||
+    if ((faults_include(REVERTS_DISKS) && chance(300)) || (world.has_parity && chance(400)) ||
         (world.replicas_min < REPLICAS_USUAL && world.n_replicas == REPLICAS_USUAL))
         add_all_with(CHANGES_RING);
 }

@@ -5,6 +5,7 @@
 #include "tests/whole/faults/internal.h"
 
 #include "common/base/minmax.h"
+#include "tests/whole/invariants/pledges.h"
 #include "tests/whole/machines/damage.h"
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/machines/nodes.h"
@@ -103,6 +104,7 @@ bool wipe_disk(void)
     n->is_manipulated = false;
     node_await_health(n);
     episode_end(&n->wiped);
+    pledges_await_protection(n);
     end_loss(n);
     return true;
 }
@@ -228,6 +230,8 @@ static void revert(const struct image *im)
     n->is_manipulated = false;
     faults_hold_back(false);
     node_await_health(n);
+    if (n->age == DISK_REVERTED && n->n_losses == 1)
+        pledges_check_node(n);
     n->age = DISK_LATEST;
     episode_end(&n->wiped);
     l = node_fetch_layout(n);
@@ -235,6 +239,7 @@ static void revert(const struct image *im)
               l != NULL && l->epoch != im->layout->epoch);
     layout_free(l);
     await_intact_disk(n); /* the image may have had damage */
+    pledges_await_protection(n);
     end_loss(n);
 }
 

@@ -3,6 +3,7 @@
 
 #include "common/base/minmax.h"
 #include "tests/whole/checks/verdict.h"
+#include "tests/whole/invariants/pledges.h"
 #include "tests/whole/machines/nodes.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
@@ -203,6 +204,7 @@ bool change_ring(void)
                   kvctl(NULL, "ring abort --yes --no-wait") == 0);
     }
     await_end();
+    pledges_await_protection(NULL);
     n_ended++;
     return has_begun;
 }

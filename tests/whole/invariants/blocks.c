@@ -98,6 +98,12 @@ void observe_block_put(const struct vt_machine *m, const struct block *block)
     set_present(node_on(m), b, true);
 }
 
+/* Two shards give the plain bytes. */
+void observe_shard(struct block_ref ref)
+{
+    block_named(ref)->was_plain = true;
+}
+
 void observe_block_copy(const struct vt_machine *m, const struct block *block)
 {
     const struct stored_block *b = block_named(block->ref);
@@ -115,10 +121,11 @@ void observe_block_drop(const struct vt_machine *m, struct block_ref ref)
     struct stored_block *b = block_named(ref);
     uint64_t leased_us = b->copies[node].leased_us;
     uint64_t lease_s = world.block_lease_s != 0 ? world.block_lease_s : DEFAULT_LEASE_S;
+    /* With parity, a full node can free a shard only after the others have. */
+    const struct episode *full = world.has_parity ? &world.full : &world.nodes[node].full;
 
     /* operating.md, A full disk: deleted data is freed "at once if the disk is full". */
-    if (leased_us != 0 && !episode_touches(&world.nodes[node].full,
-                                           leased_us - min_u64(leased_us, FULL_AFTERMATH_US)))
+    if (leased_us != 0 && !episode_touches(full, leased_us - min_u64(leased_us, FULL_AFTERMATH_US)))
         REQUIRE(SAFE_TO_SHARE, vt_now() >= leased_us + lease_s * VT_S,
                 "%s frees a block of level %u that was leased at %.6f s", m->name, ref.level,
                 (double)leased_us / 1e6);

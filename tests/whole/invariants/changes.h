@@ -5,7 +5,7 @@
 #ifndef KVFS_TESTS_WHOLE_INVARIANTS_CHANGES_H
 #define KVFS_TESTS_WHOLE_INVARIANTS_CHANGES_H
 
-#include "node/store/store.h"
+#include "tests/whole/machines/block_shelf.h"
 #include "tests/whole/sched/vt.h"
 
 void observe_new_disk(const struct vt_machine *m);
@@ -24,6 +24,10 @@ void observe_block_copy(const struct vt_machine *m, const struct block *block);
 void observe_block_drop(const struct vt_machine *m, struct block_ref ref);
 /* A fault has undone one of those two. */
 void observe_block_undo(const struct vt_machine *m, struct block_ref ref, bool is_present);
+void observe_shard(struct block_ref ref); /* is stored on some disk */
+/* After a change of a block's flags; and when the machine has other blocks, which it keeps. */
+void observe_pledge(const struct vt_machine *m, struct block_ref ref);
+void observe_shelf(const struct vt_machine *m, const struct shelf *shelf);
 void observe_sync(const struct vt_machine *m);
 
 #endif

@@ -1,5 +1,6 @@
 /* layouts.c - the layout of each epoch, its quorums, and the rules for entering the next. */
 #include "tests/whole/invariants/mirror.h"
+#include "tests/whole/invariants/pledges.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -128,6 +129,8 @@ static void enter_epoch(const struct layout *l)
         check_joined(l);
     else if (l->phase == LAYOUT_STABLE)
         check_cleaned(l);
+    if (l->phase == LAYOUT_STABLE && before->phase == LAYOUT_CLEANUP)
+        pledges_check_removal(before, l, epochs[before->epoch].begun_us);
     review_all_keys();
 }
 

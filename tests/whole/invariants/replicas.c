@@ -220,14 +220,14 @@ static void check_admitted(unsigned node, const struct replica_request *rq)
 {
     const struct message *m = &rq->m;
     struct stored_node *n = &mirror.nodes[node];
-    bool is_for_recovery =
-        (m->flags & MSG_RESTORE) || (m->kind == MSG_KEYS && m->node == rq->r->opts.self);
+    bool is_for_recovery = (m->flags & MSG_RESTORE) || m->kind == MSG_SHARDS ||
+                           (m->kind == MSG_KEYS && m->node == rq->r->opts.self);
 
     REQUIRE(CONSISTENT, n->votes || is_for_recovery,
             "node%u serves a request of kind %u before it has recovered", node, m->kind);
     REQUIRE(CONSISTENT, m->deadline_ms == 0 || rq->arrived_us / 1000 <= m->deadline_ms,
             "node%u serves a request of kind %u that came after its deadline", node, m->kind);
-    if (m->kind == MSG_FETCH || m->kind == MSG_HOLD)
+    if (m->kind == MSG_FETCH || m->kind == MSG_HOLD || m->kind == MSG_SHARDS)
         return;
     REQUIRE(RESIZABLE, m->epoch <= n->epoch && m->epoch == rq->layout->epoch,
             "node%u has stored epoch %u, but serves epoch %u", node, n->epoch, m->epoch);

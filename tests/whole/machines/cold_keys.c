@@ -1,8 +1,9 @@
-/* cold_keys.c - each key has a thread, which stores, deletes or reads it now and then. */
+/* cold_keys.c - each key has a thread, which stores, deletes, reads or renames it now and then. */
 #include "tests/whole/machines/cold_keys.h"
 
 #include <stdio.h>
 
+#include "common/base/hash.h"
 #include "common/base/limits.h"
 #include "tests/lib/stores/flat_writer.h"
 #include "tests/whole/machines/nodes.h"
@@ -10,6 +11,8 @@
 
 #define PREFIX "cold/"
 #define FLAT_VALUES "large flat values"
+#define KEYS_MAX 17U /* the keys from here on do not compress, and wander */
+#define N_WANDERERS 4U
 
 static bool is_converted; /* the world's large cold values are flat, like those of format 1 */
 
@@ -22,20 +25,25 @@ struct op *__wrap_stage_for_write(struct op *parent, const struct overlay *l, bo
     return flatten_for_write(parent, done, arg);
 }
 
-static void request(unsigned key, const char *method, uint64_t len)
+static void fetch(const char *method, const char *target, struct span body)
 {
     struct net_response response;
+
+    (void)node_fetch(node_draw_member(),
+                     (struct net_request){.method = method, .target = target, .body = body},
+                     &response);
+    net_response_fini(&response);
+}
+
+static void request(unsigned key, const char *method, uint64_t len)
+{
     struct buf body = {0};
     char target[32];
 
     (void)snprintf(target, sizeof(target), "/kv/" PREFIX "%u", key);
     for (uint64_t word = rng_next(&vt_rng); body.len < len; word++)
-        buf_u64(&body, word);
-    (void)node_fetch(
-        node_draw_member(),
-        (struct net_request){.method = method, .target = target, .body = buf_span(&body)},
-        &response);
-    net_response_fini(&response);
+        buf_u64(&body, key >= KEYS_MAX ? hash_fmix64(word) : word);
+    fetch(method, target, buf_span(&body));
     buf_fini(&body);
 }
 
@@ -64,12 +72,35 @@ static void tend(void *arg)
     world.n_faults--;
 }
 
+/* It returns to its former replicas at about the time when those retire its shards. */
+static void wander(void *arg)
+{
+    unsigned from = (unsigned)(uintptr_t)arg, to = from + N_WANDERERS;
+
+    request(from, "PUT", 3 * INLINE_VALUE_MAX);
+    while (world.phase == PHASE_FAULTS) {
+        char target[64];
+        unsigned other = from;
+
+        world_sleep(world.block_lease_s * VT_S + draw_between(0, 2 * VT_S));
+        (void)snprintf(target, sizeof(target), "/kv/" PREFIX "%u?move_from=" PREFIX "%u", to, from);
+        fetch("POST", target, (struct span){0});
+        from = to;
+        to = other;
+    }
+    world.n_faults--;
+}
+
 void cold_keys_start(void)
 {
     is_converted = chance(400);
     tally_add(TOPIC_WORLD, FLAT_VALUES, 0);
-    for (uintptr_t key = draw_between(4, 16); key > 0; key--) {
+    for (uintptr_t key = draw_between(4, KEYS_MAX - 1); key > 0; key--) {
         world.n_faults++;
         vt_spawn("cold key", tend, (void *)key);
+    }
+    for (uintptr_t key = KEYS_MAX; world.has_parity && key < KEYS_MAX + N_WANDERERS; key++) {
+        world.n_faults++;
+        vt_spawn("wandering key", wander, (void *)key);
     }
 }

@@ -4,6 +4,7 @@
 #include "common/base/log.h"
 #include "common/proto/encodings/compressed.h"
 #include "common/proto/record.h"
+#include "node/store/shard.h"
 #include "tests/whole/invariants/changes.h"
 #include "tests/whole/machines/disk.h"
 #include "tests/whole/report/trace.h"
@@ -95,11 +96,11 @@ bool damage_remains(const struct node *n)
             return true;
     for (unsigned i = 0; i < block_n_refs(buf_span(&hit_refs)); i++) {
         struct block_ref ref = block_ref_at(buf_span(&hit_refs), i);
-        int len;
+        const struct shelved *stored = shelf_get(disk_shelf(n->disk), ref);
+        struct block b = {
+            ref, .bytes = span_of(stored->bytes, stored->len > 0 ? (size_t)stored->len : 0)};
 
-        (void)s->ops->blocks_get(s, &ref, 1, bytes, &len);
-        if (len > 0 &&
-            block_verify_stored(&(struct block){ref, .bytes = span_of(bytes, (size_t)len)}) < 0)
+        if (stored->len > 0 && block_verify_stored(&b) < 0 && !block_is_shard(&b))
             return true;
     }
     return false;

@@ -12,6 +12,7 @@
 #include "node/store/lending.h"
 #include "tests/whole/faults/triggers.h"
 #include "tests/whole/invariants/changes.h"
+#include "tests/whole/report/tally.h"
 #include "tests/whole/sched/replaces.h"
 
 #define STATES_MAX 32U
@@ -21,6 +22,7 @@
 struct undo {
     struct list link;
     struct block_ref ref;
+    uint8_t flags;
     int len; /* -ENOENT: it was absent */
     uint8_t bytes[];
 };
@@ -29,6 +31,7 @@ struct disk {
     struct store base;
     struct store_ops ops;
     struct store *inner, *image;
+    struct shelf *shelf, *image_shelf; /* of those */
     const char *state_names[STATES_MAX + 1];
     const struct vt_machine *machine;
     uint64_t sync_us, room, reserve_len;
@@ -51,19 +54,21 @@ static struct store *inner(struct store *s)
     return disk_of(s)->inner;
 }
 
+static struct span bytes_of(const struct shelved *b)
+{
+    return b->len >= 0 ? span_of(b->bytes, (size_t)b->len) : (struct span){0};
+}
+
 /* --- syncing --- */
 
 static void remember_block(struct disk *d, struct block_ref ref)
 {
-    static uint8_t bytes[BLOCK_LEN_MAX];
-    struct undo *u;
-    int len;
+    const struct shelved *b = shelf_get(d->shelf, ref);
+    struct undo *u = malloc(sizeof(*u) + bytes_of(b).len);
 
-    (void)d->inner->ops->blocks_get(d->inner, &ref, 1, bytes, &len);
-    u = malloc(sizeof(*u) + (len > 0 ? (size_t)len : 0));
     assert(u != NULL);
-    *u = (struct undo){.ref = ref, .len = len};
-    memcpy(u->bytes, bytes, len > 0 ? (size_t)len : 0);
+    *u = (struct undo){.ref = ref, .flags = b->flags, .len = b->len};
+    memcpy(u->bytes, b->bytes, bytes_of(b).len);
     list_insert(&d->unsynced, &u->link);
 }
 
@@ -120,17 +125,16 @@ static int finish_sync(const struct disk *d, int err)
 
 void disk_lose_power(struct disk *d)
 {
-    struct store *s = d->inner;
     unsigned stop = rng_chance(&vt_rng, 500) ? 0 : 200; /* per mille, at each change */
 
     for (struct list *at = d->unsynced.prev; at != &d->unsynced && !rng_chance(&vt_rng, stop);
          at = at->prev) {
         const struct undo *u = container_of(at, struct undo, link);
-        struct block old = {u->ref, .bytes = span_of(u->bytes, u->len > 0 ? (size_t)u->len : 0)};
 
-        (void)(u->len < 0 ? s->ops->blocks_drop(s, &u->ref, 1)
-                          : s->ops->blocks_put(s, &old, 1, false));
-        observe_block_undo(d->machine, u->ref, u->len >= 0);
+        shelf_set(d->shelf, u->ref,
+                  u->len >= 0 ? span_of(u->bytes, (size_t)u->len) : (struct span){0}, u->flags);
+        observe_block_undo(d->machine, u->ref, u->len >= 0 && !(u->flags & IS_RETIRED));
+        observe_pledge(d->machine, u->ref);
     }
     forget_unsynced(d);
 }
@@ -299,11 +303,15 @@ static int disk_blocks_put_essential(struct store *s, const struct block *blocks
     trigger_note("blocks are stored", sync);
     vt_forbid_preemption();
     for (unsigned i = 0; i < n; i++) {
+        uint8_t flags = shelf_flags(d->shelf, blocks[i].ref);
+
         remember_block(d, blocks[i].ref);
         observe_block_put(d->machine, &blocks[i]);
-        if (d->inner->ops->blocks_put(d->inner, &blocks[i], 1, sync) < 0)
-            abort();
+        d->shelf->counts.n_revivals += flags_revive(flags);
+        shelf_set(d->shelf, blocks[i].ref, blocks[i].bytes, flags_after_put(flags));
+        observe_pledge(d->machine, blocks[i].ref);
     }
+    shelf_queue_add(d->shelf, blocks, n);
     vt_allow_preemption();
     if (!sync)
         return 0;
@@ -321,20 +329,176 @@ static int disk_blocks_put(struct store *s, const struct block *blocks, unsigned
 
 static int disk_blocks_drop(struct store *s, const struct block_ref *refs, unsigned n)
 {
-    int err;
+    struct disk *d = disk_of(s);
 
-    if (disk_of(s)->health == DISK_HAS_FAILED)
+    if (d->health == DISK_HAS_FAILED)
         return -EIO;
     trigger_note("blocks are dropped", 0);
     vt_forbid_preemption();
     for (unsigned i = 0; i < n; i++) {
-        remember_block(disk_of(s), refs[i]);
-        observe_block_drop(disk_of(s)->machine, refs[i]);
+        const struct shelved *b;
+        uint8_t flags;
+
+        remember_block(d, refs[i]);
+        observe_block_drop(d->machine, refs[i]);
+        b = shelf_get(d->shelf, refs[i]);
+        flags = flags_after_drop(b->flags);
+        d->shelf->counts.n_retirements += flags != 0;
+        shelf_set(d->shelf, refs[i], flags != 0 ? bytes_of(b) : (struct span){0}, flags);
+        observe_pledge(d->machine, refs[i]);
     }
-    err = inner(s)->ops->blocks_drop(inner(s), refs, n);
     vt_allow_preemption();
-    return err;
+    return 0;
 }
+
+/* --- parity --- */
+
+static struct shelf *shelf_of(struct store *s)
+{
+    return disk_of(s)->shelf;
+}
+
+static int disk_states(struct store *s, const struct block_ref *refs, unsigned n, bool pledges,
+                       uint8_t *out)
+{
+    struct disk *d = disk_of(s);
+
+    trigger_note("pledges are told", pledges);
+    if (!begin_sync(d))
+        return -EIO;
+    for (unsigned i = 0; i < n; i++) {
+        const struct shelved *b = shelf_get(d->shelf, refs[i]);
+
+        out[i] = pledge_state_of(b->flags, bytes_of(b).len);
+        d->shelf->counts.n_revivals += pledges && flags_revive(b->flags);
+        if (pledges && out[i] == PLEDGE_NONE) {
+            shelf_set(d->shelf, refs[i], bytes_of(b), IS_PLEDGED);
+            out[i] = PLEDGE_IN_USE;
+            d->stored_us = vt_now();
+        }
+    }
+    return finish_sync(d, 0);
+}
+
+static int disk_get_with_retired(struct store *s, const struct block_ref *refs, unsigned n,
+                                 uint8_t *out, int *lens)
+{
+    vt_forbid_preemption();
+    for (unsigned i = 0; i < n; i++) {
+        const struct shelved *b = shelf_get(shelf_of(s), refs[i]);
+
+        lens[i] = b->len;
+        out = mempcpy(out, b->bytes, bytes_of(b).len);
+    }
+    vt_allow_preemption();
+    return 0;
+}
+
+static int disk_list_retired(struct store *s, struct block_ref after, struct block_ref *out,
+                             unsigned cap)
+{
+    return lag(disk_of(s), inner(s)->ops->blocks_list(shelf_of(s)->retired, after, out, cap));
+}
+
+static int disk_list_shards(struct store *s, struct block_ref after, struct block_ref *out,
+                            unsigned cap)
+{
+    return lag(disk_of(s), shelf_list_shards(shelf_of(s), after, out, cap));
+}
+
+static int disk_replace(struct store *s, const struct block *shards, unsigned n,
+                        uint64_t n_revivals)
+{
+    struct disk *d = disk_of(s);
+    int err = 0;
+
+    trigger_note("blocks are sharded", 0);
+    if (!begin_sync(d))
+        return -EIO;
+    for (unsigned i = 0; i < n; i++)
+        if (d->shelf->counts.n_revivals != n_revivals ||
+            !flags_allow_replace(shelf_flags(d->shelf, shards[i].ref)))
+            err = -EAGAIN;
+    for (unsigned i = 0; err == 0 && i < n; i++) {
+        observe_shard(shards[i].ref);
+        shelf_set(d->shelf, shards[i].ref, shards[i].bytes, IS_PLEDGED | IS_SHARD);
+        observe_pledge(d->machine, shards[i].ref);
+    }
+    tally_add(TOPIC_WORLD, "shards", err == 0);
+    return finish_sync(d, err);
+}
+
+static int disk_release(struct store *s, const struct block_ref *refs, unsigned n,
+                        uint64_t n_revivals)
+{
+    struct disk *d = disk_of(s);
+
+    trigger_note("blocks are released", 0);
+    if (!begin_sync(d))
+        return -EIO;
+    if (d->shelf->counts.n_revivals != n_revivals)
+        return finish_sync(d, -EAGAIN);
+    for (unsigned i = 0; i < n; i++) {
+        if (shelf_flags(d->shelf, refs[i]) & IS_RETIRED)
+            shelf_set(d->shelf, refs[i], (struct span){0}, 0);
+        observe_pledge(d->machine, refs[i]);
+    }
+    tally_add(TOPIC_WORLD, "released blocks", 1);
+    d->stored_us = vt_now();
+    return finish_sync(d, 0);
+}
+
+static int disk_queue_follow(struct store *s, bool is_wanted)
+{
+    vt_forbid_preemption();
+    shelf_queue_follow(shelf_of(s), is_wanted);
+    vt_allow_preemption();
+    return 0;
+}
+
+static int disk_queue_next(struct store *s, struct queue_place *at)
+{
+    return shelf_queue_next(shelf_of(s), at);
+}
+
+static int disk_queue_blocks(struct store *s, struct queue_place at, struct buf *out)
+{
+    vt_forbid_preemption();
+    shelf_queue_blocks(shelf_of(s), at, out);
+    vt_allow_preemption();
+    return lag(disk_of(s), 0);
+}
+
+static int disk_queue_remove(struct store *s, const struct queue_place *places, unsigned n)
+{
+    if (!begin_sync(disk_of(s)))
+        return -EIO;
+    for (unsigned i = 0; i < n; i++)
+        shelf_queue_remove(shelf_of(s), places[i]);
+    return finish_sync(disk_of(s), 0);
+}
+
+static bool disk_syncs_always(struct store *)
+{
+    return true;
+}
+
+static struct pledge_totals disk_totals(struct store *s)
+{
+    return shelf_of(s)->totals;
+}
+
+static struct pledge_counts disk_counts(struct store *s)
+{
+    return shelf_of(s)->counts;
+}
+
+static const struct pledge_ops pledge_ops = {
+    disk_states,       disk_get_with_retired, disk_list_retired, disk_list_shards,
+    disk_replace,      disk_release,          disk_queue_follow, disk_queue_next,
+    disk_queue_blocks, disk_queue_remove,     disk_syncs_always, disk_totals,
+    disk_counts,
+};
 
 /* --- failures --- */
 
@@ -450,20 +614,16 @@ static void copy_keys(struct store *from, struct store *to)
     ops->iter_free(it);
 }
 
-static void copy_blocks(struct store *from, struct store *to)
-{
-    static uint8_t bytes[BLOCK_LEN_MAX];
-    struct block b = {0};
-    int len;
-
-    while (from->ops->blocks_list(from, b.ref, &b.ref, 1) == 1) {
-        (void)from->ops->blocks_get(from, &b.ref, 1, bytes, &len);
-        b.bytes = span_of(bytes, (size_t)len);
-        (void)to->ops->blocks_put(to, &b, 1, true);
-    }
-}
-
 REPLACES(store_memory_open);
+
+static struct shelf *new_shelf(struct store *in_use)
+{
+    struct shelf *s = malloc(sizeof(*s));
+
+    assert(s != NULL);
+    shelf_init(s, in_use);
+    return s;
+}
 
 void disk_take_image(struct disk *d)
 {
@@ -472,7 +632,8 @@ void disk_take_image(struct disk *d)
     if (__real_store_memory_open(&d->image) < 0)
         abort();
     copy_keys(d->inner, d->image);
-    copy_blocks(d->inner, d->image);
+    d->image_shelf = new_shelf(d->image);
+    shelf_copy(d->image_shelf, d->shelf);
     for (const char *const *name = d->state_names; *name != NULL; name++) {
         struct buf value = {0};
 
@@ -487,11 +648,13 @@ void disk_revert(struct disk *d)
 {
     forget_unsynced(d);
     d->inner = d->image;
+    d->shelf = d->image_shelf;
     d->image = NULL;
     d->lag_us = 0;
     disk_set_room(d, DISK_ROOM_AMPLE, DISK_RESERVE_LEN);
     disks[d->machine->number] = d;
     observe_revert(d->machine);
+    observe_shelf(d->machine, d->shelf);
 }
 
 uint64_t disk_stored_us(const struct disk *d)
@@ -527,6 +690,11 @@ struct store *disk_contents(const struct disk *d)
     return d->inner;
 }
 
+const struct shelf *disk_shelf(const struct disk *d)
+{
+    return d->shelf;
+}
+
 /* The memory store's other calls do not use their store. */
 static void override(struct store_ops *ops)
 {
@@ -558,13 +726,16 @@ struct disk *disk_install(const struct vt_machine *m, uint64_t sync_us)
     struct disk *d = malloc(sizeof(*d));
 
     assert(d != NULL);
-    *d = (struct disk){.base.ops = &d->ops, .machine = m, .sync_us = sync_us};
+    *d = (struct disk){
+        .base = {.ops = &d->ops, .pledges = &pledge_ops}, .machine = m, .sync_us = sync_us};
     disk_set_room(d, DISK_ROOM_AMPLE, DISK_RESERVE_LEN);
     if (__real_store_memory_open(&d->inner) < 0)
         abort();
+    d->shelf = new_shelf(d->inner);
     d->ops = *d->inner->ops;
     override(&d->ops);
     list_init(&d->unsynced);
     observe_new_disk(m);
+    observe_shelf(m, d->shelf);
     return disks[m->number] = d;
 }

@@ -5,7 +5,7 @@
 #ifndef KVFS_TESTS_WHOLE_MACHINES_DISK_H
 #define KVFS_TESTS_WHOLE_MACHINES_DISK_H
 
-#include "node/store/store.h"
+#include "tests/whole/machines/block_shelf.h"
 #include "tests/whole/sched/vt.h"
 
 #define DISK_ROOM_AMPLE (UINT64_C(32) << 30)
@@ -42,5 +42,6 @@ uint64_t disk_incarnation(const struct disk *d); /* of its store; 0: it has none
 
 /* Returns the contents, for checks. Its calls take no time. */
 struct store *disk_contents(const struct disk *d);
+const struct shelf *disk_shelf(const struct disk *d); /* with the retired blocks */
 
 #endif

@@ -107,9 +107,11 @@ REPLACES(staging_expand);
 int __wrap_staging_expand(struct replica_request *rq)
 {
     bool has_deltas = rq->m.flags & MSG_DELTAS;
+    int err = __real_staging_expand(rq);
 
-    if (__real_staging_expand(rq) < 0)
-        return rq->err;
+    tally_add(TOPIC_WORLD, "deltas to a shard", err == -EINPROGRESS);
+    if (err < 0)
+        return err;
     tally_add(TOPIC_WORLD, "expanded deltas", has_deltas && !rq->lacks_blocks);
     tally_add(TOPIC_WORLD, "deltas without an origin", rq->lacks_blocks);
     return 0;
@@ -119,5 +121,6 @@ REPLACES(replica_fetch);
 int __wrap_replica_fetch(struct replica_request *rq, struct reply *out)
 {
     tally_add(TOPIC_WORLD, "excerpts", (rq->m.flags & MSG_EXCERPTS) != 0);
+    tally_add(TOPIC_WORLD, "reads of shards", rq->completions != NULL);
     return __real_replica_fetch(rq, out);
 }

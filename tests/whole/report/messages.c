@@ -9,10 +9,10 @@
 
 static void describe_request(struct span bytes, struct buf *out)
 {
-    static const char *const kinds[] = {"",      "PREPARE", "ACCEPT", "READ",     "LIST",
-                                        "HELLO", "DIGEST",  "KEYS",   "DROP",     "STAGE",
-                                        "FETCH", "HOLD",    "PAUSE",  "RESUME",   "VIEW",
-                                        "REAP",  "USAGE",   "TURN",   "DELEGATE", "TRASH"};
+    static const char *const kinds[] = {"",         "PREPARE", "ACCEPT", "READ",  "LIST",  "HELLO",
+                                        "DIGEST",   "KEYS",    "DROP",   "STAGE", "FETCH", "HOLD",
+                                        "PAUSE",    "RESUME",  "VIEW",   "REAP",  "USAGE", "TURN",
+                                        "DELEGATE", "TRASH",   "PLEDGE", "SHARDS"};
     struct message m;
     size_t len;
 

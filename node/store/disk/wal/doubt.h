@@ -4,8 +4,8 @@
  * Opening the database drops the flaw, so the mark must be durable first. It stays until the
  * replica has recorded that it must recover. All calls block, and return 0 or -errno.
  */
-#ifndef KVFS_NODE_STORE_DISK_DOUBT_H
-#define KVFS_NODE_STORE_DISK_DOUBT_H
+#ifndef KVFS_NODE_STORE_DISK_WAL_DOUBT_H
+#define KVFS_NODE_STORE_DISK_WAL_DOUBT_H
 
 #include "common/base/err.h"
 #include "node/store/disk/wal/wal_check.h"

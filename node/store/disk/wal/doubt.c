@@ -1,5 +1,5 @@
 /* doubt.c - the durable mark of a store whose log may have lost writes. */
-#include "node/store/disk/doubt.h"
+#include "node/store/disk/wal/doubt.h"
 
 #include <errno.h>
 #include <inttypes.h>
