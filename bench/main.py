@@ -18,7 +18,7 @@ from workloads import FULL, GROUPS, PAIRED, SHORT
 
 ROOT = Path(__file__).resolve().parent.parent
 PAIRED_ROUNDS = 4  # even, so that each of two systems goes first equally often
-KVFS_NAME = re.compile(r"kvfs(?P<secured>-secured)?(?:@(?P<commit>[^+]+))?(?P<options>(?:\+[^+]+)*)")
+KVFS_NAME = re.compile(r"kvfs(?P<variant>-secured|-parity|)(?:@(?P<commit>[^+]+))?(?P<options>(?:\+[^+]+)*)")
 
 
 def log(message: str) -> None:
@@ -54,7 +54,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--paired", action="store_true",
         help="keep the systems running, alternate short slices between them, and print the quartiles of each ratio")
     add("--systems", default="kvfs,peers", metavar="LIST",
-        help=f"of kvfs[-secured][@COMMIT][+MOUNT_OPTION], {', '.join(PEERS)}, and peers for all "
+        help=f"of kvfs[-secured|-parity][@COMMIT][+MOUNT_OPTION], {', '.join(PEERS)}, and peers for all "
         "that are installed; ratios refer to the first (default: %(default)s)")
     add("--groups", metavar="LIST", help=f"of {', '.join(GROUPS)} (default: {default_groups(with_rate=False)}; "
         f"with --rate: {default_groups(with_rate=True)})")
@@ -117,7 +117,7 @@ def select_systems(names: list[str], prebuilt: list[str]) -> dict[str, System]:
         if match := KVFS_NAME.fullmatch(name):
             commit = match["commit"] or ""
             systems[name] = kvfs(builds.get(commit) or build_kvfs(commit),
-                                 match["options"].split("+")[1:], bool(match["secured"]))
+                                 match["options"].split("+")[1:], match["variant"])
         elif name in PEERS:
             systems[name] = PEERS[name]
         else:

@@ -40,11 +40,11 @@ def first_port(size: int) -> int:
 
 
 @contextmanager
-def mounted_cluster(t: Trial, size: int) -> Iterator[Path]:
+def mounted_cluster(t: Trial, size: int, n_replicas: int = 3) -> Iterator[Path]:
     ports = {f"ring-{size}-{n}": first_port(size) + n for n in range(size)}
     config = t.box.write(f"ring-{size}.json", json.dumps({
         "nodes": [{"id": name, "addr": f"127.0.0.1:{port}"} for name, port in ports.items()],
-        "replication_factor": 3,
+        "replication_factor": n_replicas,
         "hash": "fnv1a-mix",
     }))
     mount = t.box.mkdir(f"ring-{size}")
