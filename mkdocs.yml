@@ -64,6 +64,7 @@ nav:
       - operations/operating.md
       - operations/hardware.md
       - operations/resizing.md
+      - operations/parity.md
       - operations/upgrading.md
       - operations/disasters.md
   - Internals:
@@ -76,6 +77,7 @@ nav:
       - internals/trash.md
       - internals/repair.md
       - internals/membership.md
+      - internals/parity.md
       - internals/writes.md
       - internals/lock-protocol.md
       - internals/exclusive.md
