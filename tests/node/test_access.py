@@ -168,6 +168,9 @@ MESSAGES = [
     ("DROP", b"team/gone", {}, ADMINS),
     ("REAP", b"", {}, ADMINS),
     ("REAP", b"", {"flag": "DROPS"}, ADMINS),
+    ("PLEDGE", b"", {}, ADMINS),
+    ("PLEDGE", b"", {"flag": "RECLAIM"}, ADMINS),
+    ("SHARDS", b"team/a", {}, ADMINS),
 ]
 
 

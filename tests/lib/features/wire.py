@@ -103,6 +103,8 @@ def message(ring, kind, key=b"", flag=None, node=NONE, ahead_s=0, value=b"", not
         "TURN": struct.pack("<BQII", 0, 1, 100, 0) + ballot,
         "DELEGATE": b"\0" + sized(struct.pack("<Q", 1) + sized(b"team/d/", "H")),
         "TRASH": struct.pack("<QHI", 0, 0, 100),
+        "PLEDGE": sized(block_ref(b"x")),
+        "SHARDS": sized(block_ref(b"x")),
     }[kind]
     if flag == "FROM":
         fields, body = struct.pack("<II", 0, node) + sized(source, "H") + sized(block_ref(value)), b""
