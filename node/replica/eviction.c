@@ -82,8 +82,9 @@ struct eviction {
     struct replica *r;
     struct store *store;
     struct pass_request request;
-    _Atomic int64_t credit;        /* see eviction_admit() */
-    _Atomic int64_t time_ahead_us; /* of the cluster's time over this node's wall clock */
+    _Atomic int64_t credit;         /* see eviction_admit() */
+    _Atomic int64_t time_ahead_us;  /* of the cluster's time over this node's wall clock */
+    _Atomic bool awaits_compaction; /* erased entries still take their room */
 
     pthread_mutex_t step_lock; /* held for a step; before the replica's other locks */
     struct sweep sweep;        /* under way, or else the last */
@@ -266,7 +267,7 @@ static bool has_trash(struct eviction *e)
 {
     struct figures f = figures_of(e);
 
-    if (f.awaited_len > 0)
+    if (f.awaited_len > 0 || e->awaits_compaction)
         return true;
     if (e->r->parity.is_held_up && f.is_counted && f.pending_len == 0 && is_appraisal_current(e))
         return eviction_gain(e) >= TRIFLE_LEN;
@@ -292,6 +293,7 @@ static enum erase_verdict judge(void *arg, struct span key, struct span record, 
     if (!key_trash_place(key, &place) || stamp_time_us(place.stamp) > w->postdated_us ||
         retention_is_dead(e->r->retention, place.name, stamp_time_us(place.stamp))) {
         w->erased_len += bulk.record_len + bulk.flat_len;
+        e->awaits_compaction = w->erased_len >= TRIFLE_LEN;
         return ERASE_IT;
     }
     ages_add(&w->ages, stamp_time_us(place.stamp), bulk);
@@ -359,20 +361,21 @@ static void add_pending(struct eviction *e, struct flows before, uint64_t gain)
     pthread_mutex_unlock(&e->lock);
 }
 
-/* The store would compact by itself, but only in a lull. */
+/* The store would do so only in a lull. A sweep that follows a full peer may need it too. */
 static void compact(struct eviction *e)
 {
     struct sweep *w = &e->sweep;
 
     if (w->pos.len > 0 && w->walked_len < COMPACT_LEN)
         return;
-    if (w->kind == SWEEP_FOR_ROOM && e->store->ops->compact != NULL &&
+    if (e->store->ops->compact != NULL &&
         w->erased_len >= max_u64(TRIFLE_LEN, w->walked_len / COMPACT_PART))
         e->store->ops->compact(e->store,
                                w->from.len > 0 ? buf_span(&w->from) : key_rules(KEY_TRASH)->prefix,
                                w->pos.len > 0 ? buf_span(&w->pos) : TRASH_KEYS_END);
     buf_set(&w->from, buf_span(&w->pos));
     w->walked_len = w->erased_len = 0;
+    e->awaits_compaction = false;
 }
 
 static int sweep_step(struct eviction *e)
@@ -390,6 +393,7 @@ static int sweep_step(struct eviction *e)
     if (ret < 0) {
         e->sweep.kind = SWEEP_NONE;
         e->swept_serial = 0; /* so it is repeated */
+        e->awaits_compaction = false;
         return ret;
     }
     compact(e);

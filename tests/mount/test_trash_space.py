@@ -39,6 +39,13 @@ def fill_trash(cluster, mount, n_files, contents):
     assert not summary(cluster)["nodes_omitting_contents"]
 
 
+def promise_with_trash(cluster, mount, least_mib):
+    soon(lambda: held(cluster) > least_mib * MIB, True, 60)
+    raw = shutil.disk_usage(cluster.inside(1, "")).free
+    soon(lambda: shutil.disk_usage(mount.path).total - shutil.disk_usage(mount.path).used > raw + least_mib * MIB, True)
+    return available(mount)
+
+
 @pytest.mark.parametrize("n_files, contents, least_mib", [
     (12, lambda: os.urandom(10 * MIB), 115),
     (12, lambda: os.urandom(5 * MIB).hex().encode(), 55),
@@ -46,15 +53,22 @@ def fill_trash(cluster, mount, n_files, contents):
 ], ids=["large", "compressible", "small"])
 def test_a_fast_writer_gets_all_that_df_has_promised(cluster, mount, n_files, contents, least_mib):
     fill_trash(cluster, mount, n_files, contents)
-    soon(lambda: held(cluster) > least_mib * MIB, True, 60)
-    raw = shutil.disk_usage(cluster.inside(1, "")).free
-    soon(lambda: shutil.disk_usage(mount.path).total - shutil.disk_usage(mount.path).used > raw + least_mib * MIB, True)
-    promised = available(mount)
+    promised = promise_with_trash(cluster, mount, least_mib)
     with pytest.raises(OSError, match="No space"):
         write(mount.path / "new", DISK_MIB * MIB)
     assert (mount.path / "new").stat().st_size >= promised - MIB  # its own records take some room
     assert summary(cluster)["shortened"]["reason"] == "disk"
     assert min(cluster.status(i)["trash"]["held_bytes"] for i in cluster.nodes()) < MIB
+
+
+def test_the_promise_holds_if_another_has_erased_the_small_files(cluster, mount):
+    """The nodes then follow a horizon, as they do that of a peer whose disk has filled first."""
+    fill_trash(cluster, mount, 400, lambda: os.urandom(50_000))
+    promised = promise_with_trash(cluster, mount, 15)
+    kvctl(cluster, "trash", "empty")
+    with pytest.raises(OSError, match="No space"):
+        write(mount.path / "new", DISK_MIB * MIB)
+    assert (mount.path / "new").stat().st_size >= promised - MIB
 
 
 def test_one_full_node_erases_the_oldest_alone_and_the_others_follow(cluster):
