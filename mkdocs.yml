@@ -42,6 +42,7 @@ nav:
       - guide/trash.md
       - guide/snapshots.md
       - guide/quotas.md
+      - guide/expiry.md
       - guide/http.md
       - guide/s3.md
       - guide/browser.md
@@ -75,6 +76,7 @@ nav:
       - internals/transfers.md
       - internals/names.md
       - internals/trash.md
+      - internals/expiry.md
       - internals/repair.md
       - internals/membership.md
       - internals/parity.md

@@ -13,7 +13,7 @@ CLIENT = ["client/" + layer for layer in ["round", "blocks", "register", "rename
 LAYERS = {
     "common": ["base", "text", "host", "tls", "cli", "proto", "proto/attrs", "proto/snapshot", "proto/usage",
                "proto/trash", "proto/encodings", "ring", "io", "transport",
-               *CLIENT, "client", "lock", "keycache", "cluster", "activity", "status"],
+               *CLIENT, "client", "lock", "keycache", "cluster", "expiry", "activity", "status"],
     "node": ["store", "store/disk/wal", "store/disk/rows", "store/disk", "store/redis", "replica/durable",
              "replica/tables", "replica/trash", "replica/gather", "replica", "replica/snapshot",
              "replica/sharding",

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/hash.h"
+#include "common/base/minmax.h"
 #include "common/base/text.h"
 #include "common/proto/version.h"
 
@@ -132,6 +133,8 @@ struct actor_text actor_name(const struct actor *a)
         (void)snprintf(t.text, sizeof(t.text), "%s:%s", host, l->mountpoint);
     else if (a->kind == CLIENT_KVCTL)
         (void)snprintf(t.text, sizeof(t.text), "%s (kvctl)", host);
+    else if (a->kind == CLIENT_EXPIRY && l->mountpoint[0] != '\0')
+        (void)snprintf(t.text, sizeof(t.text), "(expiry of %s)", l->mountpoint);
     else if (a->kind == CLIENT_NODE || a->kind == CLIENT_EXPIRY)
         (void)snprintf(t.text, sizeof(t.text), a->kind == CLIENT_NODE ? "(nodes)" : "(expiry)");
     else
@@ -228,5 +231,23 @@ struct authorship actor_relay(const struct actor *a)
         memcpy(by.relayed + by.relayed_len + 1, strings[i], len);
         by.relayed_len += 1 + len;
     }
+    return by;
+}
+
+struct authorship actor_of_expiry_rule(struct span prefix)
+{
+    const size_t frame_len = 14; /* the kind, the lengths of five strings, a uid and a pid */
+    struct authorship by = {.who.client = hash_xxh3(prefix) | 1U};
+    struct buf encoded = {0};
+    struct peer peer = {0};
+
+    memcpy(peer.label.mountpoint, prefix.data, min_u64(prefix.len, RELAYED_LEN_MAX - frame_len));
+    actor_encode(&encoded, &(struct actor){.peer = &peer, .kind = CLIENT_EXPIRY});
+    if (encoded.err == 0) {
+        assert(encoded.len <= RELAYED_LEN_MAX);
+        by.relayed_len = (uint8_t)encoded.len;
+        memcpy(by.relayed, encoded.data, encoded.len);
+    }
+    buf_fini(&encoded);
     return by;
 }

@@ -25,7 +25,8 @@ enum client_kind {
     CLIENT_NODE,
     CLIENT_HTTP,
     CLIENT_S3,
-    CLIENT_EXPIRY, /* stands for the node that has deleted a key because it was due */
+    /* The node that has deleted a key that was due. A rule's prefix is its mount point. */
+    CLIENT_EXPIRY,
     N_CLIENT_KINDS,
 };
 
@@ -77,5 +78,7 @@ void actor_encode(struct buf *out, const struct actor *a);
 bool actor_decode(struct span bytes, struct peer *peer, struct actor *out);
 /* Returns the authorship of the writes that a gateway makes for its client. */
 struct authorship actor_relay(const struct actor *a);
+/* Returns that of the deletions by the expiry rule with this prefix. */
+struct authorship actor_of_expiry_rule(struct span prefix);
 
 #endif

@@ -72,6 +72,8 @@ PRIVATE_ERROR(TARGET_DIFFERS, 6000);
 PRIVATE_ERROR(SOURCE_DIFFERS, 6001);
 /* /kv/ stores no value at the key of a special file (special_files.h). */
 PRIVATE_ERROR(BREAKS_SPECIAL_FILE, 6002);
+/* Append-only credentials would replace, delete or hide an object. */
+PRIVATE_ERROR(ONLY_APPENDS, 6003);
 
 /* --- fs --- */
 

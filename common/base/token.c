@@ -36,7 +36,7 @@ int token_generate_s3(char access_key[ACCESS_KEY_SIZE], char secret[SECRET_KEY_S
     if (random_digits(digits) < 0)
         return -EIO;
     (void)snprintf(secret, SECRET_KEY_SIZE, "%.40s", digits);
-    (void)snprintf(access_key, ACCESS_KEY_SIZE, "KV%.18s", digits + SECRET_KEY_SIZE);
+    (void)snprintf(access_key, ACCESS_KEY_SIZE, "KV%.18s", digits + SECRET_KEY_LEN + 1);
     for (char *p = access_key; *p != '\0'; p++)
         *p = (char)toupper((unsigned char)*p);
     return 0;

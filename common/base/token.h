@@ -10,7 +10,9 @@
 #define TOKEN_HASH_LEN 32       /* SHA-256; tokens are random, so it needs no salt */
 #define TOKEN_HASH_TEXT_SIZE 65 /* hex digits and NUL */
 #define ACCESS_KEY_SIZE 21      /* of an S3 access key: "KV", 18 hex digits, NUL */
-#define SECRET_KEY_SIZE 41      /* of its secret: hex digits and NUL */
+#define SECRET_KEY_LEN 40U      /* of its secret, in hex digits */
+#define SECRET_KEY_LEN_MIN 8U   /* of a secret that a user has chosen */
+#define SECRET_KEY_SIZE 129     /* of the longest, with its NUL */
 
 /* These four return 0, or -EIO if GnuTLS fails. */
 int token_generate(char out[TOKEN_TEXT_SIZE]);

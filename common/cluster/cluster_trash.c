@@ -18,3 +18,14 @@ int cluster_next_removal(struct cluster *cluster, struct trash_scan *s, struct w
             break;
     return ret;
 }
+
+int cluster_check_trash(struct cluster *cluster, struct err *why)
+{
+    struct trash_scan *s = trash_scan_new(&(struct trash_query){.extent = TRASH_OF_NAME});
+    struct trash_event event;
+    int err = s != NULL ? cluster_next_removal(cluster, s, NULL, &event, why)
+                        : err_set(why, -ENOMEM, "out of memory");
+
+    trash_scan_free(s);
+    return err < 0 ? err : 0;
+}

@@ -11,5 +11,10 @@
  */
 int cluster_next_removal(struct cluster *cluster, struct trash_scan *s, struct waiter *waiter,
                          struct trash_event *out, struct err *why);
+/*
+ * -ENOMEDIUM: there is no trash yet. An admin turns it on or off as the last step of an upgrade, so
+ * 0 also tells that no node or gateway of 0.11.0 is left. Blocks.
+ */
+int cluster_check_trash(struct cluster *cluster, struct err *why);
 
 #endif

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum row_format { ROW_BEARER = 1, ROW_S3 = 2 };
+enum row_format { ROW_BEARER = 1, ROW_S3 = 2, ROW_S3_TERMS = 3 };
 
 bool token_name_is_valid(struct span name)
 {
@@ -18,13 +18,18 @@ bool token_name_is_valid(struct span name)
 
 void token_row_encode(struct buf *out, const struct token_row *row)
 {
-    buf_u8(out, row->secret[0] != '\0' ? ROW_S3 : ROW_BEARER);
+    bool has_terms = token_row_has_terms(row);
+
+    buf_u8(out, has_terms ? ROW_S3_TERMS : token_row_is_s3(row) ? ROW_S3 : ROW_BEARER);
     buf_add(out, row->hash, TOKEN_HASH_LEN);
     buf_u8(out, (uint8_t)row->scope.role);
     buf_bytes16(out, scope_prefix(&row->scope));
     buf_bytes16(out, span_str(row->name));
     buf_u64(out, row->created_s);
-    buf_add_str(out, row->secret);
+    if (has_terms)
+        s3_terms_encode(out, &row->s3);
+    else
+        buf_add_str(out, row->s3.secret);
 }
 
 static int decode_row(struct cursor *c, struct buf *rows)
@@ -35,17 +40,20 @@ static int decode_row(struct cursor *c, struct buf *rows)
     struct span prefix = cursor_bytes16(c);
     struct span name = cursor_bytes16(c);
     struct token_row row = {.created_s = cursor_u64(c)};
-    struct span secret = cursor_bytes(c, format == ROW_S3 ? SECRET_KEY_SIZE - 1 : 0);
+    struct span secret = cursor_bytes(c, format == ROW_S3 ? SECRET_KEY_LEN : 0);
 
-    if (c->err < 0 || (format != ROW_BEARER && format != ROW_S3) || role > ROLE_ADMIN ||
+    if (c->err < 0 || format < ROW_BEARER || format > ROW_S3_TERMS || role > ROLE_ADMIN ||
         !token_name_is_valid(name) || scope_init(&row.scope, (enum role)role, prefix) < 0)
         return -EBADMSG;
     row.scope.created_s = row.created_s;
     for (size_t i = 0; i < secret.len; i++) {
         if (!isxdigit(secret.data[i]))
             return -EBADMSG;
-        row.secret[i] = (char)secret.data[i];
+        row.s3.secret[i] = (char)secret.data[i];
     }
+    if (format == ROW_S3_TERMS &&
+        (s3_terms_decode(c, &row.scope, &row.s3) < 0 || s3_terms_are_plain(&row.s3)))
+        return -EBADMSG;
     memcpy(row.hash, hash.data, hash.len);
     memcpy(row.name, name.data, name.len);
     buf_add(rows, &row, sizeof(row));
@@ -83,6 +91,14 @@ void token_table_fini(struct token_table *t)
     *t = (struct token_table){0};
 }
 
+bool token_table_has_terms(const struct token_table *t)
+{
+    for (size_t i = 0; i < t->n; i++)
+        if (token_row_has_terms(&t->rows[i]))
+            return true;
+    return false;
+}
+
 const struct token_row *token_table_find(const struct token_table *t,
                                          const uint8_t hash[TOKEN_HASH_LEN])
 {
@@ -94,12 +110,16 @@ bool token_table_favors(const struct token_table *t, struct span from, struct sp
     bool gains = false;
 
     for (size_t i = 0; i < t->n; i++) {
-        bool has_from = scope_allows_key(&t->rows[i].scope, ROLE_READ_ONLY, from);
-        bool has_to = scope_allows_key(&t->rows[i].scope, ROLE_READ_ONLY, to);
+        const struct token_row *row = &t->rows[i];
+        /* One request has one scope, so credentials for both buckets may lose the file, too. */
+        struct scope at_from = s3_terms_scope(&row->s3, &row->scope, from);
+        struct scope at_to = s3_terms_scope(&row->s3, &row->scope, to);
 
-        if (has_from && !has_to)
+        if (scope_allows_key(&at_from, ROLE_READ_ONLY, from) &&
+            !scope_allows_key(&at_from, ROLE_READ_ONLY, to))
             return false;
-        gains |= has_to && !has_from;
+        gains |= scope_allows_key(&at_to, ROLE_READ_ONLY, to) &&
+                 !scope_allows_key(&at_to, ROLE_READ_ONLY, from);
     }
     return gains;
 }

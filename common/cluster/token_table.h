@@ -8,10 +8,11 @@
 #ifndef KVFS_COMMON_CLUSTER_TOKEN_TABLE_H
 #define KVFS_COMMON_CLUSTER_TOKEN_TABLE_H
 
-#include "common/base/token.h"
-#include "common/proto/scope.h"
+#include "common/cluster/s3_terms.h"
 
 #define TOKEN_TABLE_KEY span_of("\0tokens", 7)
+/* The record has this attribute if a row is not plain, so a replica need not read the value. */
+#define TOKEN_TABLE_TERMS_ATTR "kvfs.terms"
 #define TOKEN_TABLE_ROWS_MAX 1000U
 /* A node or gateway that can reach a quorum uses no copy of the table that is older than this. */
 #define TOKEN_TABLE_FRESH_MS 1000U
@@ -24,9 +25,20 @@ struct token_row {
     uint8_t hash[TOKEN_HASH_LEN];
     char name[TOKEN_NAME_MAX + 1];
     struct scope scope;
-    uint64_t created_s;           /* Unix time */
-    char secret[SECRET_KEY_SIZE]; /* the S3 secret key, or empty */
+    uint64_t created_s; /* Unix time */
+    struct s3_terms s3;
 };
+
+static inline bool token_row_is_s3(const struct token_row *row)
+{
+    return row->s3.secret[0] != '\0';
+}
+
+/* True if only a release with FEATURE_CREDENTIALS can read the row, or a table that holds it. */
+static inline bool token_row_has_terms(const struct token_row *row)
+{
+    return token_row_is_s3(row) && !s3_terms_are_plain(&row->s3);
+}
 
 /* {0} is an empty table. */
 struct token_table {
@@ -41,6 +53,7 @@ void token_row_encode(struct buf *out, const struct token_row *row);
 /* 0, -EBADMSG or -ENOMEM. On success the caller frees *out with token_table_fini(). */
 int token_table_decode(struct span bytes, struct token_table *out);
 void token_table_fini(struct token_table *t);
+bool token_table_has_terms(const struct token_table *t); /* in any row */
 /* Returns a borrowed row, or NULL. */
 const struct token_row *token_table_find(const struct token_table *t,
                                          const uint8_t hash[TOKEN_HASH_LEN]);

@@ -85,7 +85,8 @@ void key_of_tenancy(struct buf *out, struct span tree);
 /* Returns the tree of a key or prefix of those classes: the rest of it, up to the last '/'. */
 struct span key_tree(struct span key);
 
-#define TRASH_POLICY_KEY span_of("\0trash", 6) /* trash/policy.h */
+#define TRASH_POLICY_KEY span_of("\0trash", 6)  /* trash/policy.h */
+#define EXPIRY_RULES_KEY span_of("\0expiry", 7) /* expiry_rules.h */
 
 /* Which removal an entry is of. Entries sort by name and group, and then newest first. */
 struct trash_place {

@@ -75,6 +75,8 @@ static int print_counts(const struct load *load, bool json, const char *verb)
             puts("Restored the snapshot schedule.");
         if (load->applied.policy)
             puts("Restored the trash's settings.");
+        if (load->applied.rules)
+            puts("Restored the expiry rules.");
         return 0;
     }
     json_begin(&j, '{');
@@ -100,9 +102,8 @@ static int print_counts(const struct load *load, bool json, const char *verb)
         field_number(&j, "missing", load->n_missing);
     if (load->n_incomplete > 0)
         field_number(&j, "incomplete", load->n_incomplete);
-    if (load->applied.n_quotas > 0 || load->applied.schedule || load->applied.policy)
-        field_number(&j, "settings_restored",
-                     load->applied.n_quotas + load->applied.schedule + load->applied.policy);
+    if (settings_n_applied(&load->applied) > 0)
+        field_number(&j, "settings_restored", settings_n_applied(&load->applied));
     if (load->applied.n_skipped > 0)
         field_number(&j, "settings_skipped", load->applied.n_skipped);
     json_end(&j, '}');

@@ -49,17 +49,6 @@ int saved_policy_read(struct cluster *c, struct read_args args, struct buf *out,
     return rc;
 }
 
-static int check_has_trash(struct cluster *c)
-{
-    struct trash_scan *s = trash_scan_new(&(struct trash_query){.extent = TRASH_OF_NAME});
-    struct trash_event event;
-    struct err why;
-    int rc = s != NULL ? cluster_next_removal(c, s, NULL, &event, &why) : -ENOMEM;
-
-    trash_scan_free(s);
-    return rc < 0 ? rc : 0;
-}
-
 static int set_first(void *saved, const struct record *cur, struct value value, struct draft *next)
 {
     (void)value;
@@ -71,7 +60,7 @@ int saved_policy_restore(struct cluster *c, struct span saved)
 {
     struct write_args args = {.key = TRASH_POLICY_KEY, .edit = set_first, .ctx = &saved};
     struct write_result res = {0};
-    int rc = check_has_trash(c);
+    int rc = cluster_check_trash(c, &(struct err){0});
 
     if (rc == 0)
         rc = cluster_write(c, &args, NULL, &res);

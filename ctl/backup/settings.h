@@ -1,4 +1,4 @@
-/* settings.h - what a full backup keeps beside the keys: quotas, schedule and trash's policy. */
+/* settings.h - what a full backup keeps beside the keys: quotas, schedule, trash and expiry. */
 #ifndef KVFS_CTL_BACKUP_SETTINGS_H
 #define KVFS_CTL_BACKUP_SETTINGS_H
 
@@ -11,6 +11,7 @@ struct settings {
     uint32_t keep[N_TIERS]; /* as in the catalog */
     struct usage_table quotas;
     struct buf policy; /* saved_policy.h */
+    struct buf rules;  /* saved_rules.h */
 };
 
 void settings_fini(struct settings *s);
@@ -25,13 +26,19 @@ int settings_read(struct cluster *c, enum read_from from, struct settings *out, 
 void settings_warn(const struct settings *s, const char *reason);
 
 struct settings_outcome {
-    size_t n_quotas;       /* applied */
-    bool schedule, policy; /* applied */
+    size_t n_quotas;              /* applied */
+    bool schedule, policy, rules; /* applied */
     size_t n_skipped;
 };
+
+static inline size_t settings_n_applied(const struct settings_outcome *o)
+{
+    return o->n_quotas + o->schedule + o->policy + o->rules;
+}
+
 /*
- * Applies the quotas if the cluster has never had any, and likewise the schedule and the policy:
- * an old limit could stop writers, and the others delete snapshots or empty the trash.
+ * Applies the quotas if the cluster has never had any, and likewise each other setting: an old
+ * limit could stop writers, and the others delete snapshots or files, or empty the trash.
  * Names on stderr what still differs. Blocks.
  */
 struct settings_outcome settings_restore(struct cluster *c, struct settings *saved);

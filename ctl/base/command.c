@@ -68,6 +68,16 @@ const char *ctl_option(const struct ctl *ctl, const char *name)
     return ctl->values[i];
 }
 
+const char *ctl_option_next(const struct ctl *ctl, const char *name, size_t *at)
+{
+    const struct cli_arg *uses = (const struct cli_arg *)(const void *)ctl->repeated.data;
+
+    while (*at < ctl->repeated.len / sizeof(*uses))
+        if (strcmp(uses[(*at)++].name, name) == 0)
+            return uses[*at - 1].value;
+    return NULL;
+}
+
 bool ctl_can_confirm(const struct ctl *ctl)
 {
     return !ctl->json && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
@@ -137,10 +147,14 @@ static int parse_options(int argc, char **argv, struct ctl *ctl, const char *giv
         int own = command != NULL ? find_option(command->options, arg.name) : -1;
         const char **value = own >= 0 ? &ctl->values[own] : &given[arg.option - globals];
 
-        if (*value != NULL && arg.value != NULL)
+        if (arg.option->bits & OPTION_REPEATS)
+            buf_add(&ctl->repeated, &arg, sizeof(arg));
+        else if (*value != NULL && arg.value != NULL)
             return err_set(err, EXIT_USAGE, "--%s is given twice", arg.name);
         *value = arg.value != NULL ? arg.value : "";
     }
+    if (ctl->repeated.err < 0)
+        return err_set(err, EXIT_USAGE, "out of memory");
     if (result == CLI_NO_VALUE)
         return err_set(err, EXIT_USAGE, "%s needs a value", parser.culprit);
     if (result == CLI_UNKNOWN)

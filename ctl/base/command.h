@@ -16,6 +16,7 @@ enum exit_code {
 };
 
 #define COMMAND_OPTIONS_MAX 12u
+#define OPTION_REPEATS 1U /* in the `bits` of an option with a value: see ctl_option_next() */
 
 struct ctl;
 
@@ -54,6 +55,7 @@ struct ctl {
     char **operands;
     unsigned n_operands;
     const char *values[COMMAND_OPTIONS_MAX]; /* see ctl_option() */
+    struct buf repeated;                     /* a struct cli_arg for each use of such an option */
     const char *config_path;
     bool is_config_given;
     const char *token_file; /* NULL: the one that cluster.json names */
@@ -81,6 +83,8 @@ int command_parse(const struct command_group *groups, int argc, char **argv, str
                   struct err *err);
 /* Returns the value of one of the command's options: "" for a flag, NULL if it was not given. */
 const char *ctl_option(const struct ctl *ctl, const char *name);
+/* Steps through the values of an option with OPTION_REPEATS; *at starts as 0. NULL: the end. */
+const char *ctl_option_next(const struct ctl *ctl, const char *name, size_t *at);
 /* Reads an option from 1 to max into *out, if it was given. Returns EXIT_OK or EXIT_USAGE. */
 int ctl_option_number(const struct ctl *ctl, const char *name, unsigned max, unsigned *out,
                       struct err *err);

@@ -150,6 +150,7 @@ void ctl_close(struct ctl *ctl)
     for (size_t at = 0; at < ctl->paths.len; at += sizeof(struct buf))
         buf_fini((struct buf *)(void *)(ctl->paths.data + at));
     buf_fini(&ctl->paths);
+    buf_fini(&ctl->repeated);
     config_free(ctl->cfg);
 }
 

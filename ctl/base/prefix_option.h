@@ -8,15 +8,20 @@
 #include "ctl/base/path.h"
 
 /* clang-format off */
+#define KEY_PREFIX_OPTION(action) \
+    {.name = "key-prefix", .value = "TEXT", \
+     .help = action " keys that begin with TEXT, such as `user:`."}
 #define PREFIX_OPTIONS(action) \
     {.name = "prefix", .value = "PREFIX", \
      .help = action " this directory, which must end in `/`."}, \
-    {.name = "key-prefix", .value = "TEXT", \
-     .help = action " keys that begin with TEXT, such as `user:`."}
+    KEY_PREFIX_OPTION(action)
 /* clang-format on */
 
 /* Reads either into *out, which is empty without both. Returns as path_resolve(). */
 int prefix_option_read(struct ctl *ctl, size_t len_max, enum path_use use, struct span *out,
                        struct err *err);
+/* The same for one value of --prefix. */
+int prefix_option_resolve(struct ctl *ctl, const char *dir, size_t len_max, enum path_use use,
+                          struct span *out, struct err *err);
 
 #endif

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 
 #include "common/base/log.h"
+#include "common/cluster/holders.h"
 #include "ctl/base/connection.h"
 #include "ctl/base/output.h"
 #include "ctl/base/stop.h"
@@ -15,7 +16,6 @@
 #include "ctl/tree/unfinished.h"
 #include "ctl/write/absence.h"
 #include "ctl/write/at_rest.h"
-#include "ctl/write/holders.h"
 
 struct copy {
     struct unfinished top;
@@ -86,7 +86,7 @@ static int make_plan(struct copy *c)
     if (rc == 0)
         rc = unfinished_find(&c->top, c->err);
     if (rc == 0)
-        rc = holders_check(cluster, c->top.target, c->err);
+        rc = holders_check_tree(cluster, c->top.target, c->err);
     if (rc == 0)
         rc = open_cuts(c);
     progress_start(&c->progress);
@@ -179,7 +179,7 @@ static int copy(struct ctl *ctl, struct copy *c)
     rc = make_plan(c);
     if (rc < 0)
         return rc;
-    is_held = holders_check(ctl->cluster, c->top.source, &holder) == -EBUSY;
+    is_held = holders_check_tree(ctl->cluster, c->top.source, &holder) == -EBUSY;
     if (c->top.number != 0 && !ctl->json)
         print_repeat(c);
     /* kvctl cannot tell what it has copied before from what others have stored there since. */

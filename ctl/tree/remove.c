@@ -9,6 +9,7 @@
 #include "common/base/private_errors.h"
 #include "common/cluster/cluster_trash.h"
 #include "common/cluster/cluster_uploads.h"
+#include "common/cluster/holders.h"
 #include "ctl/activity/advice.h"
 #include "ctl/backup/source.h"
 #include "ctl/base/connection.h"
@@ -18,7 +19,6 @@
 #include "ctl/tree/outcome.h"
 #include "ctl/write/absence.h"
 #include "ctl/write/at_rest.h"
-#include "ctl/write/holders.h"
 #include "ctl/write/tree_writer.h"
 
 #define N_NAMED_MAX 20U
@@ -67,7 +67,7 @@ static int plan_keys(struct deletion *r)
 
 static int make_plan(struct deletion *r)
 {
-    int rc = holders_check(r->cluster, r->dir, r->err);
+    int rc = holders_check_tree(r->cluster, r->dir, r->err);
 
     r->uploads = (struct upload_sweep){r->dir, .action = UPLOADS_COUNT};
     if (rc == 0)
@@ -175,7 +175,7 @@ static int carry_out(const struct ctl *ctl, struct deletion *r)
     struct outcome done = {"Removed", .dir = r->dir, .applied = true};
     bool keeps_nothing = ctl_option(ctl, "no-trash") != NULL;
     uint64_t began_us = cluster_now(r->cluster).now_us;
-    int rc = holders_check(r->cluster, r->dir, r->err); /* the answer may have taken long */
+    int rc = holders_check_tree(r->cluster, r->dir, r->err); /* the answer may have taken long */
 
     tree_writer_sign(r->writer, PROGRAM, keeps_nothing);
     stop_on_signals();

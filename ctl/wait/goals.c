@@ -271,6 +271,7 @@ static const struct goal goals[] = {
     {"ring", check_ring, .asks_all = true},
     {"collect", check_task, .needs = "--block-lease to pass after a start, and no backup"},
     {"expire", .check = check_task},
+    {"lifecycle", check_task, .needs = "--clock-wait to pass after a start, and clocks that agree"},
     {"parity", check_parity, .needs = "all nodes, and a stable ring"},
     {"quotas", .check = check_task},
     {"reap", check_task, .needs = "a quarter of --tombstone-age to drop any"},

@@ -7,8 +7,8 @@
 
 #define GOAL_DEFAULT "stoppable"
 #define GOAL_NAMES                                                                                 \
-    "stoppable started repaired ring collect expire parity quotas reap repair scrub "              \
-    "snapshots trash"
+    "stoppable started repaired ring collect expire lifecycle parity quotas reap repair "          \
+    "scrub snapshots trash"
 
 struct goal;
 

@@ -89,9 +89,9 @@ const struct command wait_command = {
     .only_inspects = true,
     .summary = "Wait for a start, a repair, a ring change or a task.",
     .details = "WHAT is stoppable (the default: any one node may be stopped), started, repaired, "
-               "ring, or one of the tasks collect, expire, parity, quotas, reap, repair, scrub, "
-               "snapshots and trash. For a task, each node runs a whole pass that begins after "
-               "the call.",
+               "ring, or one of the tasks collect, expire, lifecycle, parity, quotas, reap, "
+               "repair, scrub, snapshots and trash. For a task, each node runs a whole pass that "
+               "begins after the call.",
     .example = "repaired --timeout 600",
     .manual = "#wait",
     .notes = "After a timeout, kvctl says what is missing. It exits with 3 if too few nodes "

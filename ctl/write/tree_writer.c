@@ -8,6 +8,7 @@
 
 #include "common/base/hash.h"
 #include "common/base/private_errors.h"
+#include "common/cluster/holders.h"
 #include "common/io/spool.h"
 #include "common/proto/key_class.h"
 #include "common/proto/rename_note.h"
@@ -16,7 +17,6 @@
 #include "ctl/write/directories.h"
 #include "ctl/write/forecast.h"
 #include "ctl/write/heritage.h"
-#include "ctl/write/holders.h"
 #include "ctl/write/markers.h"
 #include "ctl/write/parents.h"
 #include "ctl/write/removals.h"
@@ -191,7 +191,7 @@ int tree_writer_replay(struct tree_writer *w, int (*visit)(void *ctx, const stru
                        void *ctx)
 {
     struct replay r = {w, visit, ctx};
-    int rc = holders_check(w->cluster, w->prefix, w->err);
+    int rc = holders_check_tree(w->cluster, w->prefix, w->err);
 
     holders_forget(&w->holders);
     if (rc == -EBUSY) {

@@ -107,6 +107,8 @@ static struct table_type type_of(struct span key)
         return (struct table_type){"trash", list_trash};
     if (span_eq(key, PARITY_KEY))
         return (struct table_type){"parity", NULL};
+    if (span_eq(key, EXPIRY_RULES_KEY))
+        return (struct table_type){"expiry", NULL};
     if (span_eq(key, CATALOG_KEY))
         return (struct table_type){"snapshot", list_snapshots};
     return (struct table_type){span_eq(key, LAYOUT_KEY) ? "ring" : NULL, NULL};

@@ -30,10 +30,10 @@ enum token_state {
     TOKEN_UNVERIFIABLE, /* unknown, but the table cannot be read now */
 };
 
-/* Sets *out in the first two states, and `name` and `secret` unless they are NULL. Never blocks. */
+/* Sets *out in the first two states, and `name` and `terms` unless they are NULL. Never blocks. */
 enum token_state keyring_find(struct keyring *k, const uint8_t hash[TOKEN_HASH_LEN],
                               struct scope *out, char name[TOKEN_NAME_MAX + 1],
-                              char secret[SECRET_KEY_SIZE]);
+                              struct s3_terms *terms);
 /* True if a restart could not bring back an older table than the last that was read. */
 bool keyring_is_saved(struct keyring *k);
 /* Defers x (see exchange_defer()) until after a refresh. False: it cannot wait. Never blocks. */

@@ -115,21 +115,23 @@ static enum s3_code admit_signed(struct s3_request *rq, const struct signature *
                                  struct err *why)
 {
     struct service *service = rq->service;
-    char secret[SECRET_KEY_SIZE] = "", name[TOKEN_NAME_MAX + 1];
+    char name[TOKEN_NAME_MAX + 1];
     enum s3_code code;
     uint8_t hash[TOKEN_HASH_LEN];
     enum admission admission;
 
     if (token_hash_access_key(s->access_key, hash) < 0)
         return s3_no_memory(why);
-    admission =
-        access_admit(service, rq->x, keyring_find(service->keyring, hash, &rq->scope, name, secret),
-                     rq->awaited_tokens);
+    rq->terms.secret[0] = '\0';
+    admission = access_admit(
+        service, rq->x, keyring_find(service->keyring, hash, &rq->first_scope, name, &rq->terms),
+        rq->awaited_tokens);
     rq->awaited_tokens = true;
     *deferred = admission == ADMISSION_DEFERRED;
-    if (admission == ADMISSION_GRANTED && secret[0] != '\0') {
+    if (admission == ADMISSION_GRANTED && rq->terms.secret[0] != '\0') {
+        rq->scope = s3_terms_scope(&rq->terms, &rq->first_scope, rq->name.dir);
         (void)grant_public(rq); /* credentials never allow less than their absence */
-        code = verify(rq, s, secret, why);
+        code = verify(rq, s, rq->terms.secret, why);
         if (code == S3_OK)
             memcpy(rq->actor.token, name, strlen(name) + 1);
         return code;

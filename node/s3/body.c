@@ -6,6 +6,7 @@
 
 #include "common/base/minmax.h"
 #include "node/routes/key_moves.h"
+#include "node/s3/core/append_only.h"
 #include "node/s3/core/calls.h"
 #include "node/s3/core/operation.h"
 #include "node/s3/core/store.h"
@@ -49,7 +50,7 @@ static void run(struct s3_request *rq)
 {
     if (rq->name.target == TARGET_OBJECT)
         key_moves_collect(rq->service, request_of(rq->op), rq->name.key, &rq->moves.check);
-    s3_await_moves(rq, rq->op->run);
+    s3_await_moves(rq, append_only_run);
 }
 
 static void finish_upload(struct s3_request *rq)

@@ -5,6 +5,7 @@
  * begin() is called again after each wait: for CORS rules, the token table, a bucket or an upload.
  * All come before 100 Continue, so no body is sent in vain.
  */
+#include "common/client/names/known_dirs.h"
 #include "node/s3/s3.h"
 
 #include <errno.h>
@@ -285,9 +286,14 @@ int s3_new(struct service *service, const struct s3_opts *opts, struct s3 **out)
 
     if (s3 == NULL)
         return -ENOMEM;
-    *s3 = (struct s3){.opts = *opts, .service = service, .buckets = known_buckets_new()};
+    *s3 = (struct s3){.opts = *opts,
+                      .service = service,
+                      .buckets = known_buckets_new(),
+                      .clear_dirs = known_dirs_new()};
     (void)gethostname(s3->hostname, sizeof(s3->hostname) - 1);
-    err = s3->buckets == NULL ? -ENOMEM : workers_new(N_WORKERS, "kv-s3", &s3->workers);
+    err = s3->buckets == NULL || s3->clear_dirs == NULL
+              ? -ENOMEM
+              : workers_new(N_WORKERS, "kv-s3", &s3->workers);
     if (err < 0)
         s3_free(s3);
     else
@@ -301,5 +307,6 @@ void s3_free(struct s3 *s3)
         return;
     workers_free(s3->workers);
     known_buckets_free(s3->buckets);
+    known_dirs_free(s3->clear_dirs);
     free(s3);
 }

@@ -7,7 +7,10 @@
 
 /* Stores hold the names, not the numbers, so never change or reuse a name. */
 #define FEATURES(X)                                                                                \
-    X(FEATURE_COMPRESSION, "compression") X(FEATURE_TRASH, "trash") X(FEATURE_SHARDS, "shards")
+    X(FEATURE_COMPRESSION, "compression")                                                          \
+    X(FEATURE_TRASH, "trash")                                                                      \
+    X(FEATURE_SHARDS, "shards")                                                                    \
+    X(FEATURE_CREDENTIALS, "credentials") X(FEATURE_EXPIRY_RULES, "expiry_rules")
 
 #define FEATURES_MAX 64U
 #define FEATURE_NAME_LEN_MAX 32U /* of a-z, 0-9 and _ */

@@ -25,7 +25,7 @@ bool store_key_is_essential(struct span key)
 {
     return span_eq(key, LAYOUT_KEY) || span_eq(key, TOKEN_TABLE_KEY) ||
            span_eq(key, TRASH_POLICY_KEY) || span_eq(key, PARITY_KEY) ||
-           key_class_of(key) == KEY_CATALOG;
+           span_eq(key, EXPIRY_RULES_KEY) || key_class_of(key) == KEY_CATALOG;
 }
 
 void store_put_many(struct store *s, struct store_put *const *puts, unsigned n)

@@ -17,6 +17,7 @@
 #include "node/replica/sharding/sharder.h"
 #include "node/replica/tables/grants.h"
 #include "node/upkeep/cleanup.h"
+#include "node/upkeep/lifecycle.h"
 #include "node/upkeep/quota_sync.h"
 #include "node/upkeep/reaper.h"
 #include "node/upkeep/redating.h"
@@ -30,6 +31,7 @@
 #define NOTES_FEW (NOTES_MAX / 8)
 #define BACKOFF_MAX_US 60000000u
 #define CLEANUP_BACKOFF_MAX_US 4000000u /* a ring change waits for the cleanup */
+#define LIFECYCLE_BACKOFF_MAX_US 900000000u /* each try lists a prefix again */
 #define MOVE_DELAY_US 1000000u          /* most moves are over by then */
 /* A journal's replicas begin in turn, since concurrent replays would spoil each other's writes. */
 #define REPLAY_STAGGER_US 250000u
@@ -62,6 +64,7 @@ enum {
     DELEGATIONS,
     TRASH,
     PARITY,
+    LIFECYCLE,
     N_TASKS
 };
 
@@ -96,6 +99,7 @@ struct upkeep {
     struct rehoming rehoming;
     struct trash_task trash;
     struct sharder sharder;
+    struct lifecycle lifecycle;
     struct backup_cache *backups;
 };
 
@@ -174,6 +178,10 @@ void upkeep_work(void *arg, struct span key, bool unfinished)
     struct upkeep *up = arg;
     bool is_journal = key_class_of(key) == KEY_JOURNAL;
 
+    if (span_eq(key, EXPIRY_RULES_KEY)) {
+        bg_task_wake(&up->tasks[LIFECYCLE]);
+        return;
+    }
     if (is_journal) /* its time begins anew, also if this node has missed the last batch's end */
         (void)watchlist_note(up->journals, key, false);
     if (watchlist_note(is_journal ? up->journals : up->moves, key, unfinished))
@@ -554,6 +562,11 @@ static int tend_parity(void *up, struct bg_step *step)
     return sharder_step(&((struct upkeep *)up)->sharder, step);
 }
 
+static int apply_rules(void *up, struct bg_step *step)
+{
+    return lifecycle_step(&((struct upkeep *)up)->lifecycle, step);
+}
+
 static int rehome(void *up, struct bg_step *step)
 {
     return rehoming_step(&((struct upkeep *)up)->rehoming, step);
@@ -645,6 +658,7 @@ static const struct bg_type types[N_TASKS] = {
     [DELEGATIONS] = {"delegations", "delegations", .step = expire_delegations},
     [TRASH] = {"trash", "entries", .step = tend_trash},
     [PARITY] = {"parity", "blocks", .step = tend_parity},
+    [LIFECYCLE] = {"lifecycle", "files", apply_rules, .backoff_max_us = LIFECYCLE_BACKOFF_MAX_US},
 };
 
 /* A walk reads less than the scrub, so an operator who allows for a slow disk covers both. */
@@ -654,7 +668,7 @@ static void watch_tasks(struct upkeep *up)
 
     limits_us[SCRUB] = SCRUB_LIMIT_PERIODS * up->opts.scrub_period_us;
     limits_us[REPAIR] = limits_us[COLLECT] = limits_us[REAP] = limits_us[SNAPSHOTS] = walk_us;
-    limits_us[EXPIRE] = limits_us[QUOTAS] = DAY_US;
+    limits_us[EXPIRE] = limits_us[QUOTAS] = limits_us[LIFECYCLE] = DAY_US;
     up->task_times =
         (struct task_times){up->opts.store, N_TASKS, up->tasks, types, .limits_us = limits_us};
     task_times_load(&up->task_times);
@@ -673,6 +687,7 @@ static struct pass_request *request_of(struct upkeep *up, unsigned task)
         [QUOTAS] = &up->quotas_request,
         [TRASH] = eviction_request(replica_eviction(up->replica)),
         [PARITY] = &up->sharder.request,
+        [LIFECYCLE] = &up->lifecycle.request,
         [REPAIR] = repair_request(up->repair),
     };
 
@@ -760,6 +775,8 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     up->trash = (struct trash_task){up->replica, cluster, up->waiters[TRASH],
                                     .clock = up->opts.clock};
     up->sharder.asker = (struct asker){up->replica, cluster, up->waiters[PARITY]};
+    up->lifecycle = (struct lifecycle){up->replica, cluster, up->waiters[LIFECYCLE], up->opts.clock,
+                                       .self = up->opts.self};
     up->quota_sync.opts = (struct quota_sync_opts){
         up->replica, cluster, up->waiters[QUOTAS], up->opts.clock, up->opts.self, reindex, up};
     up->snapshot_tasks = snapshot_tasks_new(&snapshot_opts);
@@ -810,6 +827,7 @@ void upkeep_free(struct upkeep *up)
     rehoming_fini(&up->rehoming);
     backup_cache_free(up->backups);
     expirer_fini(&up->expirer);
+    lifecycle_fini(&up->lifecycle);
     repair_free(up->repair);
     free(up);
 }

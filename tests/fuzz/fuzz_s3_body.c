@@ -10,6 +10,7 @@
 #include "node/s3/protocol/chunked.h"
 #include "node/s3/protocol/cors.h"
 #include "node/s3/protocol/documents.h"
+#include "node/s3/protocol/lifecycle.h"
 #include "node/s3/protocol/parts.h"
 #include "node/s3/protocol/xml_write.h"
 #include "tests/fuzz/fuzz.h"
@@ -123,6 +124,28 @@ static void try_cors(struct span document)
     buf_fini(&granted_again);
 }
 
+/* Accepted rules can be stored, stay in their bucket, and come back as they are. */
+static void try_lifecycle(struct span document)
+{
+    const struct lifecycle_bucket bucket = {span_str("box/"), .upload_ttl_s = DAY_S};
+    struct buf list = {0}, written = {0}, again = {0};
+    struct expiry_rule rule;
+
+    if (lifecycle_parse(document, &bucket, &list, NULL) == S3_OK) {
+        CLAIM(expiry_rules_check(buf_span(&list)) == 0);
+        for (struct cursor c = cursor_of(buf_span(&list)); expiry_rule_next(&c, &rule);)
+            CLAIM(span_has_prefix(rule.prefix, bucket.dir));
+        xml_begin(&written, LIFECYCLE_ROOT);
+        CLAIM(lifecycle_write(&written, buf_span(&list), bucket.dir) > 0);
+        xml_close(&written, LIFECYCLE_ROOT);
+        CLAIM(lifecycle_parse(buf_span(&written), &bucket, &again, NULL) == S3_OK);
+        CLAIM(span_eq(buf_span(&list), buf_span(&again)));
+    }
+    buf_fini(&list);
+    buf_fini(&written);
+    buf_fini(&again);
+}
+
 /* Whatever is stored, the parts lie end to end and make up the object. */
 static void try_table(struct span stored)
 {
@@ -147,8 +170,9 @@ static void try_table(struct span stored)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    static void (*const tries[])(struct span) = {try_keys,     try_parts, try_chunks, try_forgery,
-                                                 try_escaping, try_cors,  try_table};
+    static void (*const tries[])(struct span) = {try_keys,    try_parts,    try_chunks,
+                                                 try_forgery, try_escaping, try_cors,
+                                                 try_table,   try_lifecycle};
     struct input in = {data, size};
     unsigned what = input_pick(&in, sizeof(tries) / sizeof(tries[0]));
 

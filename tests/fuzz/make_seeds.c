@@ -173,6 +173,15 @@ static const struct {
                     "</AllowedHeader><ExposeHeader>ETag</ExposeHeader><MaxAgeSeconds>5"
                     "</MaxAgeSeconds></CORSRule></CORSConfiguration>"),
     TEXT("s3_body", "\6\1aaaabbbbcccc\5\0\0\0\0\4\2\0\0\0\0\2"),
+    TEXT("s3_body", "\7<LifecycleConfiguration><Rule><ID>a</ID><Filter><Prefix>b/</Prefix></Filter>"
+                    "<Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule><Rule>"
+                    "<Prefix/><Status>Disabled</Status><AbortIncompleteMultipartUpload>"
+                    "<DaysAfterInitiation>7</DaysAfterInitiation></AbortIncompleteMultipartUpload>"
+                    "</Rule></LifecycleConfiguration>"),
+    TEXT("expiry_rules", "\0\0\0\0\0\0\0\1\0\0\0\0\0\0\0\7\1\1\0\0\0\1\0\0\0\0\0\0\0\0\0\0\6\0"
+                         "\2\0a/\1\0x\3\0\0\0\0\0\0\0\0\3\0a/b\1\0y\1\0\0\0\7\0\0\0\2"),
+    TEXT("tokens", "\3hhhhhhhhhhhhhhhhhhhhhhhhhhhhhhhh\1\2\0a/\1\0n\0\0\0\0\0\0\0\0\10\0password\1"
+                   "\4\0\2\0b/\6\0\4\0a/l/"),
     TEXT("s3_header", "/k?acl&AWSAccessKeyId=K&Expires=9&x-amz-a=1&content-type=a&Signature="
                       "AAAAAAAAAAAAAAAAAAAAAAAAAAA%3D\nHost:b.s3-x.example.:80\nx-amz-b:1"),
     TEXT("s3_header", "/b\nAuthorization:AWS K:AAAAAAAAAAAAAAAAAAAAAAAAAAA=\n"

@@ -55,7 +55,7 @@ def test_s3_credentials_from_a_file_with_crlf(cluster):
         env = {**os.environ, "AWS_ACCESS_KEY_ID": key, "AWS_SECRET_ACCESS_KEY": secret}
         return kvctl(cluster, "token", "create", "app", "--s3", "--from-env", env=env, code=code).stderr
 
-    assert b"has 39 characters" in create("app", "a" * 39, 2)
+    assert b"has 7 bytes" in create("app", "a" * 7 + "\r", 2)
     assert b"has another character" in create("a b", "a" * 40, 2)
     create("app\r", "a" * 40 + " \r", 0)
     cluster.s3(("app", "a" * 40)).store("box")

@@ -10,7 +10,7 @@ from clusters.tokens import TokenCluster
 from kvctl import KVCTL, kvctl
 from kvtest import meanwhile, soon
 
-TASKS = "scrub", "repair", "collect", "expire", "reap", "snapshots", "quotas", "trash"
+TASKS = "scrub", "repair", "collect", "expire", "reap", "snapshots", "quotas", "trash", "lifecycle"
 VALUE = random.Random(1).randbytes(300_000)
 
 

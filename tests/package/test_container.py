@@ -53,7 +53,7 @@ def test_one_node_logs_no_credentials_and_keeps_its_data(host):
 
 
 def test_credentials_come_from_the_environment_or_a_file(host):
-    assert "40 hex digits" in host.sh("! docker run --rm -e KVFS_S3_SECRET_KEY=short localhost/kvfs 2>&1")
+    assert "8 to 128 printable" in host.sh("! docker run --rm -e KVFS_S3_SECRET_KEY=short localhost/kvfs 2>&1")
     token, secret = "t" * 32, "5" * 40
     host.sh(f"""echo {secret} >secret
         docker run -d --name kvfs -p 127.0.0.1:9081:9081 -v $PWD/secret:/secret -e KVFS_S3_SECRET_KEY_FILE=/secret \

@@ -10,6 +10,7 @@ import shutil
 import subprocess
 
 from kvtest import Claims, Threads, eq, need_fuse, soon, wait_until
+from clusters.keys import list_keys
 from clusters.s3 import MIB, OpenS3, SecuredS3, enter_own_network
 
 AWS = os.environ.get("KVTEST_AWS") or shutil.which("aws", path="/usr/bin") or "aws"
@@ -33,8 +34,8 @@ def contents(top):
 class Tools:
     """The three clients, set up as in docs/guide/s3.md, for node 1 and with nothing of the user's environment."""
 
-    def __init__(self, c):
-        access_key, secret = c.credentials("tools")
+    def __init__(self, c, name="tools", *options):
+        access_key, secret = c.credentials(name, *options)
         secured = isinstance(c, SecuredS3)
         self.endpoint = f"{'https' if secured else 'http'}://localhost:{c.s3_port(1)}"
         self.env = {
@@ -127,6 +128,21 @@ def use_restic(c, tools, tree, mnt):
     eq(contents(c.dir / "restored" / tree.relative_to("/")), contents(tree))
 
 
+def use_append_only_restic(c, tree):
+    tools = Tools(c, "laptop", "--prefix=vault/", "--append-only", "--except=vault/locks/")
+    tools.env["RESTIC_REPOSITORY"] = f"s3:{tools.endpoint}/vault"
+    tools.restic("init")
+    tools.restic("backup", tree)
+    tools.restic("backup", tree / "many")
+    stored = list_keys(c, "prefix=vault/")
+    for words in ["delete", "kvfs:vault"], ["purge", "kvfs:vault"], ["move", "kvfs:vault/config", "kvfs:vault/locks"]:
+        with contextlib.suppress(AssertionError):  # what matters is what is left
+            tools.rclone("--low-level-retries=1", *words)
+    eq([key for key in list_keys(c, "prefix=vault/") if not key.startswith("vault/locks/")], stored)
+    tools.rclone("delete", "kvfs:vault/locks")
+    assert "no errors were found" in tools.restic("check", "--read-data")
+
+
 enter_own_network()
 with Claims() as t:
     need_fuse()
@@ -139,3 +155,6 @@ with Claims() as t:
                 use_rclone(*shared)
             with t.claim(f"restic backs up, prunes and checks on {adjective} cluster; the mount has its repository"):
                 use_restic(*shared)
+            if kind is SecuredS3:
+                with t.claim("restic backs up with append-only credentials, with which rclone deletes nothing"):
+                    use_append_only_restic(cluster, shared[2])

@@ -309,7 +309,7 @@ def hosts(t, c, s3):
 def refusals(t, c, s3):
     with t.claim("what is not implemented says so, and changes nothing"):
         s3.store("data/kept", b"kept")
-        for feature in "acl", "versioning", "policy", "encryption", "lifecycle", "object-lock", "tagging":
+        for feature in "acl", "versioning", "policy", "encryption", "website", "object-lock", "tagging":
             fails(s3.put("data", b"", **{feature: ""}), 501, "NotImplemented")
             fails(s3.call("DELETE", "data/kept", **{feature: ""}), 501, "NotImplemented")
         for refused in (s3.get("data/kept", versionId="1"), s3.call("DELETE", "data/kept", versionId="1"),

@@ -120,7 +120,7 @@ def signatures(t, c, s3):
             env = {**os.environ, "AWS_ACCESS_KEY_ID": "chosen", "AWS_SECRET_ACCESS_KEY": secret}
             return kvctl(c, "token", "create", name, "--s3", "--from-env", env=env, code=code).stderr
 
-        assert b"40 hex digits" in create("own", "x" * 40, 2)
+        assert b"8 to 128 printable" in create("own", "x" * 7, 2)
         create("own", "a" * 40, 0)
         assert b"another token has this access key" in create("twin", "b" * 40, 1)
         eq(c.s3(("chosen", "a" * 40)).get("team").status, 200)

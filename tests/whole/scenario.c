@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tests/whole/checks/ages.h"
 #include "tests/whole/checks/deletions.h"
 #include "tests/whole/checks/disks.h"
 #include "tests/whole/checks/old_readers.h"
@@ -214,6 +215,8 @@ static void check_leftovers(struct program *p)
     require_success(p, do_remove(p, "lock"));
     unmount_checker(p);
     await_empty_disks();
+    if (chance(150))
+        check_expiry_rules();
 }
 
 /* The checks that follow then read what was rebuilt. */

@@ -14,8 +14,9 @@ struct key_copy_args {
     int (*edit)(void *ctx, const struct record *source, const struct record *target,
                 struct draft *next);
     void *ctx;
-    const struct scope *scope; /* as in read_args */
-    uint32_t timeout_ms;       /* of each read and write; 0: the client's */
+    const struct scope *scope;        /* as in read_args */
+    const struct scope *source_scope; /* NULL: the same */
+    uint32_t timeout_ms;              /* of each read and write; 0: the client's */
 };
 /*
  * Waits for the moves of directories above either key (check.h).

@@ -8,7 +8,7 @@
 #ifndef KVFS_COMMON_PROTO_ATTRS_CTIME_H
 #define KVFS_COMMON_PROTO_ATTRS_CTIME_H
 
-#include <stdint.h>
+#include "common/proto/record.h"
 
 /* With more, HTTP's date conditions would miss a lagging writer, which they detect by its ctime. */
 #define CTIME_LEAD_MAX_NS INT64_C(1000000000)
@@ -43,6 +43,23 @@ static inline int64_t ctime_next(int64_t previous_ns, struct change_time at)
 static inline int64_t ctime_next_in_cluster(int64_t previous_ns, int64_t cluster_ns)
 {
     return ctime_next(previous_ns, (struct change_time){cluster_ns, cluster_ns});
+}
+
+/*
+ * Returns the Unix time of a key's last change of any kind. mv and cp -p bring an old mtime along,
+ * and the move of a directory even an old ctime, so the version counts too.
+ */
+static inline int64_t last_change_s(int64_t mtime_ns, int64_t ctime_ns, struct ballot version)
+{
+    int64_t time_s = (mtime_ns > ctime_ns ? mtime_ns : ctime_ns) / 1000000000;
+    int64_t version_s = (int64_t)(ballot_time_us(version.counter) / 1000000);
+
+    return time_s > version_s ? time_s : version_s;
+}
+
+static inline int64_t record_last_change_s(const struct record *rec)
+{
+    return last_change_s(rec->mtime_ns, rec->ctime_ns, rec->version);
 }
 
 #endif

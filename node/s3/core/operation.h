@@ -14,6 +14,13 @@ enum s3_body {
     BODY_DATA,
 };
 
+/* What append-only credentials may do with an operation that needs a writer (append_only.h). */
+enum s3_appending {
+    APPENDING_REFUSED,
+    APPENDING_ALLOWED, /* the edits refuse what would destroy an object */
+    APPENDING_STORES,  /* likewise, and the new object must hide no file */
+};
+
 struct s3_operation {
     /* A request is this operation if it has this method and target, and these two if set: */
     const char *method;
@@ -22,6 +29,7 @@ struct s3_operation {
 
     const char *params; /* the others that it understands, separated by spaces; may be NULL */
     enum role role;     /* that the token needs for an object; for a bucket, in some part of it */
+    enum s3_appending appending;
     enum s3_needs needs;
     enum s3_body body;
     size_t state_size;

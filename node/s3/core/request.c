@@ -6,6 +6,7 @@
 
 #include "common/base/log.h"
 #include "common/base/text.h"
+#include "node/s3/core/operation.h"
 #include "node/s3/protocol/xml_write.h"
 
 #define QUICK_SIZE_MAX                                                                             \
@@ -93,15 +94,30 @@ void s3_fail_errno(struct s3_request *rq, int err, const struct err *why)
     s3_fail(rq, code, "%s", text.msg);
 }
 
+struct scope s3_scope_at(const struct s3_request *rq, struct span key)
+{
+    if (rq->terms.more_prefixes.len == 0 || span_eq(s3_bucket_of(key), rq->name.dir))
+        return rq->scope;
+    return s3_terms_scope(&rq->terms, &rq->first_scope, key);
+}
+
+static enum role role_needed(const struct s3_request *rq, enum role role)
+{
+    return rq->terms.appends && rq->op->appending != APPENDING_REFUSED ? ROLE_READ_ONLY : role;
+}
+
 enum s3_code s3_allow(const struct s3_request *rq, enum role role, struct span key, struct err *why)
 {
-    const struct scope *s = &rq->scope;
+    const struct scope s = s3_scope_at(rq, key);
 
-    if (scope_allows_key(s, role, key))
+    if (scope_allows_key(&s, role_needed(rq, role), key))
         return S3_OK;
-    return err_set(why, S3_ACCESS_DENIED, "not allowed for a %s token%s%s", role_name(s->role),
-                   s->prefix_len > 0 ? " with the prefix " : "",
-                   s->prefix_len > 0 ? log_quote(s->prefix, s->prefix_len) : "");
+    return err_set(why, S3_ACCESS_DENIED, "not allowed for %s %s token%s%s%s",
+                   rq->terms.appends ? "an" : "a",
+                   rq->terms.appends ? "append-only" : role_name(s.role),
+                   s.prefix_len > 0 ? " with the prefix " : "",
+                   s.prefix_len > 0 ? log_quote(s.prefix, s.prefix_len) : "",
+                   rq->terms.more_prefixes.len > 0 ? ", among others" : "");
 }
 
 enum s3_code s3_number(const struct s3_request *rq, const char *param, uint64_t *out,

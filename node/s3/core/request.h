@@ -10,6 +10,8 @@
 #include <limits.h>
 
 #include "common/cluster/cluster_move.h"
+#include "common/cluster/s3_terms.h"
+#include "common/expiry/cluster_expiry.h"
 #include "node/routes/service.h"
 #include "node/routes/upload.h"
 #include "node/s3/protocol/content.h"
@@ -39,6 +41,7 @@ struct s3 {
     struct service *service;
     struct workers *workers; /* for what would hold up an I/O thread */
     struct known_buckets *buckets;
+    struct known_dirs *clear_dirs; /* append_only.c */
 };
 
 enum s3_phase {
@@ -96,8 +99,10 @@ struct s3_request {
     struct buf suspect; /* "BUCKET/" that the host may name (addressing.h); usually empty */
     struct fields query;
     struct fields headers; /* once it is authenticated, also the query's x-amz-* */
-    struct scope scope;
-    struct actor actor; /* has a token once the signature is verified */
+    struct scope scope;    /* in the request's bucket */
+    struct s3_terms terms;
+    struct scope first_scope; /* of the credentials; for s3_scope_at() */
+    struct actor actor;       /* has a token once the signature is verified */
     struct traffic_counts counted;
     bool is_visitor; /* see visit.h */
     enum public_use public_use;
@@ -118,9 +123,11 @@ struct s3_request {
     struct read_result read; /* the results of the latest calls */
     struct write_result written;
     struct list_result listed;
+    uint64_t dirs_generation; /* append_only.c */
     uint64_t bucket_asked_us; /* when bucket_require() began */
     s3_step *with_bucket;     /* follows bucket_require() and its like */
     struct walk *walk;
+    struct expiry_edit rules; /* for s3_replace_rules() */
     struct s3_object object;
     struct s3_multipart multipart;
 };
@@ -144,7 +151,12 @@ void s3_fail(struct s3_request *rq, enum s3_code code, const char *fmt, ...)
 /* Replies with an error of the client. why may be NULL. */
 void s3_fail_errno(struct s3_request *rq, int err, const struct err *why);
 
-/* Returns S3_OK if the request's token has this role for the key. */
+/* Returns the request's scope in the bucket of this key. */
+struct scope s3_scope_at(const struct s3_request *rq, struct span key);
+/*
+ * Returns S3_OK if the request's token has this role for the key. Append-only credentials count as
+ * writers as far as the operation's `appending` says.
+ */
 enum s3_code s3_allow(const struct s3_request *rq, enum role role, struct span key,
                       struct err *why);
 /* Reads a parameter that is a number; *out stays as it is if there is none. */

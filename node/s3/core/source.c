@@ -20,11 +20,12 @@ static enum s3_code parse_allowed(const struct s3_request *rq, struct span path,
     return s3_allow(rq, ROLE_READ_ONLY, out->key, why);
 }
 
-static void choose_literal(struct source *s)
+static void choose_literal(struct source *s, const struct s3_request *rq)
 {
     s3_name_fini(&s->name);
     s->name = s->literal;
     s->literal = (struct s3_name){0};
+    s->scope = s3_scope_at(rq, s->name.key);
 }
 
 enum s3_code source_take(struct source *s, const struct s3_request *rq, struct err *why)
@@ -45,10 +46,19 @@ enum s3_code source_take(struct source *s, const struct s3_request *rq, struct e
     if (!span_eq(buf_span(&spaced), path) && parse_allowed(rq, path, &s->literal, NULL) != S3_OK)
         s->literal.target = TARGET_SERVICE;
     buf_fini(&spaced);
+    s->scope = s3_scope_at(rq, s->name.key);
     if (code == S3_OK || s->literal.target != TARGET_OBJECT)
         return code;
-    choose_literal(s);
+    choose_literal(s, rq);
     return S3_OK;
+}
+
+void source_read(const struct source *s, struct s3_request *rq, enum s3_wants wants, s3_step *then)
+{
+    struct read_args args = s3_read_args(rq, s->name.key, wants);
+
+    args.scope = &s->scope;
+    s3_read_by(rq, &args, then);
 }
 
 static void choose_name(struct s3_request *rq)
@@ -56,7 +66,7 @@ static void choose_name(struct s3_request *rq)
     struct source *s = rq->state;
 
     if (!record_is_live(&rq->read.rec.rec))
-        choose_literal(s);
+        choose_literal(s, rq);
     s->then(rq);
 }
 
@@ -65,7 +75,7 @@ static void resolve_at_rest(struct s3_request *rq)
     struct source *s = rq->state;
 
     if (s->literal.target == TARGET_OBJECT)
-        s3_read(rq, s->name.key, WANTS_RECORD, choose_name);
+        source_read(s, rq, WANTS_RECORD, choose_name);
     else
         s->then(rq);
 }

@@ -2,12 +2,13 @@
 #ifndef KVFS_NODE_S3_CORE_SOURCE_H
 #define KVFS_NODE_S3_CORE_SOURCE_H
 
-#include "node/s3/core/request.h"
+#include "node/s3/core/calls.h"
 
 /* The first member of its operation's state. */
 struct source {
     struct s3_name name;
     struct preconditions conditions;
+    struct scope scope; /* of the credentials in its bucket */
 
     /* Private: */
     struct s3_name literal; /* with each '+' as a plus, if there is one and it is in scope */
@@ -27,6 +28,8 @@ enum s3_code source_take(struct source *s, const struct s3_request *rq, struct e
  * mean a plus, which counts if no key has the space.
  */
 void source_resolve(struct source *s, struct s3_request *rq, s3_step *then);
+/* s3_read() of the source. */
+void source_read(const struct source *s, struct s3_request *rq, enum s3_wants wants, s3_step *then);
 /* Returns 0, -ENOENT or -ECANCELED. */
 int source_check(const struct source *s, const struct record *rec);
 /*

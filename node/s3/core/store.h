@@ -13,7 +13,7 @@ void store_take_body(struct s3_request *rq);
 /*
  * For an edit: checks the conditions, and drafts all but the value. The metadata is replaced, and
  * the rest follows new_bytes.h, or stays if next->same_value is set. Errors: -E2BIG, -ENOMEM, and
- * those of preconditions_write().
+ * those of preconditions_write() and append_only_check_store().
  */
 int store_draft(struct s3_request *rq, const struct record *cur, struct draft *next);
 /* The edit that does so, with the object's patch as the value. */

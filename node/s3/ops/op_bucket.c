@@ -37,12 +37,18 @@ static void reply_created(struct s3_request *rq)
     s3_reply(rq, &r);
 }
 
+static void store_marker(struct s3_request *rq)
+{
+    bucket_store_marker(rq, reply_created);
+}
+
+/* A mount may have removed an earlier bucket of this name, and left its rules. */
 static void create_unless_file(struct s3_request *rq)
 {
     if (record_is_live(&rq->read.rec.rec))
         s3_fail(rq, S3_BUCKET_ALREADY_EXISTS, "a file has this name, which a bucket would hide");
     else
-        bucket_store_marker(rq, reply_created);
+        s3_replace_rules(rq, (struct span){0}, store_marker);
 }
 
 /* Clients create their bucket before they write, so that succeeds for any which they may use. */
@@ -84,6 +90,7 @@ const struct s3_operation op_create_bucket = {
     .method = "PUT",
     .target = TARGET_BUCKET,
     .role = ROLE_READ_WRITE,
+    .appending = APPENDING_ALLOWED,
     .body = BODY_XML,
     .run = create,
 };
@@ -167,6 +174,12 @@ static void delete_marker(struct s3_request *rq)
     s3_write(rq, rq->name.dir, edit_marker, outlast_caches);
 }
 
+/* Or they would delete the objects of the name's next owner. */
+static void drop_rules(struct s3_request *rq)
+{
+    s3_replace_rules(rq, (struct span){0}, delete_marker);
+}
+
 static struct op *abort_uploads(struct client *c, void *ctx, op_done_fn *done, void *arg)
 {
     struct s3_request *rq = ctx;
@@ -184,7 +197,7 @@ static void remove_if_empty(struct s3_request *rq)
         s3_fail(rq, S3_BUCKET_NOT_EMPTY, "the bucket still has keys, such as %.*s", (int)first.len,
                 (const char *)first.data);
     else
-        s3_run(rq, abort_uploads, delete_marker);
+        s3_run(rq, abort_uploads, drop_rules);
 }
 
 static void find_first_key(struct s3_request *rq)

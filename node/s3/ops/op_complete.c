@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "node/s3/core/append_only.h"
 #include "node/s3/core/claim.h"
 #include "node/s3/core/each.h"
 #include "node/s3/core/multipart.h"
@@ -260,13 +261,21 @@ static int edit(void *ctx, const struct record *cur, struct value value, struct 
     return next->same_value ? store_draft(rq, cur, next) : store_edit(rq, cur, value, next);
 }
 
+/* True if the object is there: by this upload, or by an earlier try of append-only credentials. */
+static bool is_stored(struct s3_request *rq, const struct record *object)
+{
+    return claim_is_completed(rq, object, &rq->object.integrity) ||
+           (preconditions_write(&rq->object.conditions, object) == 0 &&
+            append_only_check_store(rq, object) == -EALREADY);
+}
+
 static s3_step claim;
 
 static void check_write(struct s3_request *rq)
 {
     struct completion *c = rq->state;
 
-    if (rq->written.err == 0 || claim_is_completed(rq, &rq->written.rec.rec, &rq->object.integrity))
+    if (rq->written.err == 0 || is_stored(rq, &rq->written.rec.rec))
         discard(rq);
     else if (++c->n_tries == TRIES_MAX)
         s3_fail(rq, S3_SLOW_DOWN, "other writes of the key keep coming first");
@@ -330,7 +339,9 @@ static void check_object(struct s3_request *rq)
 {
     int err = preconditions_write(&rq->object.conditions, &rq->read.rec.rec);
 
-    if (claim_is_completed(rq, &rq->read.rec.rec, &rq->object.integrity))
+    if (err == 0)
+        err = append_only_check_store(rq, &rq->read.rec.rec);
+    if (is_stored(rq, &rq->read.rec.rec))
         discard(rq);
     else if (err < 0)
         s3_fail_errno(rq, err, NULL);
@@ -444,6 +455,7 @@ const struct s3_operation op_complete_upload = {
     .target = TARGET_OBJECT,
     .param = "uploadId",
     .role = ROLE_READ_WRITE,
+    .appending = APPENDING_STORES,
     .needs = NEEDS_BUCKET,
     .body = BODY_XML_OF_PARTS,
     .state_size = sizeof(struct completion),

@@ -60,6 +60,7 @@ static int edit(void *ctx, const struct record *source, const struct record *tar
     if (source->size > cluster_value_size_max(rq->service->cluster))
         return -EFBIG;
     next->same_value = source == target;
+    o->patch.size = source->size;
     err = store_draft(rq, target, next);
     if (err == 0)
         s3_expect_delay(rq, source->size);
@@ -80,7 +81,8 @@ static void copy(struct s3_request *rq)
                                      .length = READ_ALL,
                                      .edit = edit,
                                      .ctx = rq,
-                                     .scope = &rq->scope};
+                                     .scope = &rq->scope,
+                                     .source_scope = &c->source.scope};
     s3_copy(rq, &c->args, reply);
 }
 
@@ -109,7 +111,7 @@ static void check_target(struct s3_request *rq)
     if (err < 0)
         s3_fail_errno(rq, err, NULL);
     else
-        s3_read(rq, c->source.name.key, WANTS_SNAPSHOT, hash_if_needed);
+        source_read(&c->source, rq, WANTS_SNAPSHOT, hash_if_needed);
 }
 
 static void with_source(struct s3_request *rq)
@@ -140,6 +142,7 @@ const struct s3_operation op_copy_object = {
     .target = TARGET_OBJECT,
     .header = "x-amz-copy-source",
     .role = ROLE_READ_WRITE,
+    .appending = APPENDING_STORES,
     .needs = NEEDS_BUCKET,
     .state_size = sizeof(struct copy),
     .check = check,

@@ -92,7 +92,7 @@ static void take_range(struct s3_request *rq)
 
 static void read_source(struct s3_request *rq)
 {
-    s3_read(rq, ((struct part_copy *)rq->state)->source.name.key, WANTS_SNAPSHOT, take_range);
+    source_read(&((struct part_copy *)rq->state)->source, rq, WANTS_SNAPSHOT, take_range);
 }
 
 static void run(struct s3_request *rq)
@@ -112,6 +112,7 @@ const struct s3_operation op_upload_part_copy = {
     .header = "x-amz-copy-source",
     .params = "partNumber",
     .role = ROLE_READ_WRITE,
+    .appending = APPENDING_ALLOWED,
     .needs = NEEDS_UPLOAD,
     .state_size = sizeof(struct part_copy),
     .check = check,

@@ -1,6 +1,7 @@
 /* op_delete.c - DeleteObject and DeleteObjects. An absent key counts as deleted. */
 #include <errno.h>
 
+#include "node/s3/core/append_only.h"
 #include "node/s3/core/each.h"
 #include "node/s3/ops/operations.h"
 #include "node/s3/protocol/documents.h"
@@ -25,7 +26,12 @@ static void reply_one(struct s3_request *rq)
 
 static void delete_one(struct s3_request *rq)
 {
-    s3_write(rq, rq->name.key, edit_one, reply_one);
+    int err = append_only_check_deletion(rq, rq->name.key);
+
+    if (err < 0)
+        s3_fail_errno(rq, err, NULL);
+    else
+        s3_write(rq, rq->name.key, edit_one, reply_one);
 }
 
 const struct s3_operation op_delete_object = {
@@ -33,6 +39,7 @@ const struct s3_operation op_delete_object = {
     .target = TARGET_OBJECT,
     .params = "versionId",
     .role = ROLE_READ_WRITE,
+    .appending = APPENDING_ALLOWED,
     .needs = NEEDS_BUCKET,
     .run = delete_one,
 };
@@ -52,8 +59,10 @@ static void key_if_allowed(struct s3_request *rq, size_t i, struct buf *out)
     buf_add_span(out, key_list_key(&d->list, i));
     if (out->len > KEY_LEN_MAX)
         d->errs[i] = -ENAMETOOLONG;
-    else if (!scope_allows_key(&rq->scope, ROLE_READ_WRITE, buf_span(out)))
+    else if (s3_allow(rq, ROLE_READ_WRITE, buf_span(out), NULL) != S3_OK)
         d->errs[i] = -EACCES;
+    else
+        d->errs[i] = append_only_check_deletion(rq, buf_span(out));
     if (d->errs[i] < 0)
         out->len = 0;
 }
@@ -152,6 +161,7 @@ const struct s3_operation op_delete_objects = {
     .target = TARGET_BUCKET,
     .param = "delete",
     .role = ROLE_READ_WRITE,
+    .appending = APPENDING_ALLOWED,
     .needs = NEEDS_BUCKET,
     .body = BODY_XML,
     .state_size = sizeof(struct deletion),

@@ -26,11 +26,12 @@ static enum s3_code check(struct s3_request *rq, struct err *why)
 static bool is_bucket(const struct s3_request *rq, const struct entry *e, struct span dir)
 {
     struct span name = span_of(dir.data, dir.len - 1);
+    const struct scope scope = s3_scope_at(rq, dir);
 
     return e->prefix_len > 0 && !span_has_prefix(span_str(".."), name) &&
            name.len <= FILE_NAME_LEN_MAX && xml_can_hold(name) &&
            span_has_prefix(name, fields_span(&rq->query, "prefix")) &&
-           scope_allows_list(&rq->scope, bucket_part_in_scope(dir, &rq->scope));
+           scope_allows_list(&scope, bucket_part_in_scope(dir, &scope));
 }
 
 static void reply(struct s3_request *rq)
@@ -60,7 +61,7 @@ static void run(struct s3_request *rq)
     const struct bucket_list *l = rq->state;
     struct span scope = scope_prefix(&rq->scope);
     const struct walk_opts opts = {
-        .prefix = text_until(&scope, '/'),
+        .prefix = rq->terms.more_prefixes.len == 0 ? text_until(&scope, '/') : (struct span){0},
         .after = buf_span(&l->after),
         .delimiter = span_str("/"),
         .limit = min_u64(l->limit, BUCKETS_PAGE_MAX),

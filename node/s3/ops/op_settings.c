@@ -1,6 +1,6 @@
 /*
  * op_settings.c - the settings that clients ask for unprompted. Every bucket and object has the
- * same: no versions, no tags, and a private ACL.
+ * same: no versions, no tags, no policy, and a private ACL.
  */
 #include "node/s3/core/bucket.h"
 #include "node/s3/core/calls.h"
@@ -68,6 +68,45 @@ const struct s3_operation op_get_object_tagging = {
     .params = "versionId",
     .role = ROLE_READ_ONLY,
     .run = get_tags,
+};
+
+/* --- settings that no bucket has --- */
+
+/* Clients such as Terraform take any other code than the setting's own for a failure. */
+#define ABSENT_SETTING(name, parameter, code, text)                                                \
+    static void get_##name(struct s3_request *rq)                                                  \
+    {                                                                                              \
+        s3_fail(rq, code, "the bucket has no " text);                                              \
+    }                                                                                              \
+    const struct s3_operation op_get_bucket_##name = {.method = "GET",                             \
+                                                      .target = TARGET_BUCKET,                     \
+                                                      .param = (parameter),                        \
+                                                      .role = ROLE_READ_ONLY,                      \
+                                                      .needs = NEEDS_BUCKET,                       \
+                                                      .run = get_##name}
+
+ABSENT_SETTING(policy, "policy", S3_NO_SUCH_BUCKET_POLICY, "policy");
+ABSENT_SETTING(tagging, "tagging", S3_NO_SUCH_TAG_SET, "tags");
+ABSENT_SETTING(encryption, "encryption", S3_NO_ENCRYPTION_CONFIGURATION, "encryption");
+ABSENT_SETTING(object_lock, "object-lock", S3_NO_OBJECT_LOCK_CONFIGURATION, "object lock");
+ABSENT_SETTING(replication, "replication", S3_NO_REPLICATION_CONFIGURATION, "replication rules");
+ABSENT_SETTING(website, "website", S3_NO_SUCH_WEBSITE_CONFIGURATION, "website");
+
+/* A policy would let any writer of a bucket expose it. */
+static enum s3_code refuse_policy(struct s3_request *rq, struct err *why)
+{
+    (void)rq;
+    return err_set(why, S3_NOT_IMPLEMENTED,
+                   "bucket policies are not implemented by kvfs. To publish a bucket, start kvnode "
+                   "with --public; to grant access, use kvctl token create --s3");
+}
+
+const struct s3_operation op_put_bucket_policy = {
+    .method = "PUT",
+    .target = TARGET_BUCKET,
+    .param = "policy",
+    .role = ROLE_READ_WRITE,
+    .check = refuse_policy,
 };
 
 /* --- ACLs ------------------------------------------------------------------------------------- */

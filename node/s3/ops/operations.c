@@ -33,6 +33,13 @@ static const struct s3_operation *const operations[] = {
     &op_get_bucket_versioning,
     &op_get_bucket_acl,
     &op_get_bucket_cors,
+    &op_get_bucket_lifecycle,
+    &op_get_bucket_policy,
+    &op_get_bucket_tagging,
+    &op_get_bucket_encryption,
+    &op_get_bucket_object_lock,
+    &op_get_bucket_replication,
+    &op_get_bucket_website,
     &op_list_uploads,
     &op_list_versions,
     &op_list_objects_v2,
@@ -40,8 +47,11 @@ static const struct s3_operation *const operations[] = {
     &op_head_bucket,
     &op_put_bucket_acl,
     &op_put_bucket_cors,
+    &op_put_bucket_lifecycle,
+    &op_put_bucket_policy,
     &op_create_bucket,
     &op_delete_bucket_cors,
+    &op_delete_bucket_lifecycle,
     &op_delete_bucket,
     &op_delete_objects,
     &op_post_object,
@@ -64,6 +74,7 @@ static const struct {
     {"x-amz-storage-class", "STANDARD"},
     {"x-amz-object-ownership", "BucketOwnerEnforced"},
     {"x-amz-bucket-object-lock-enabled", "false"},
+    {"x-amz-transition-default-minimum-object-size", "*"}, /* no rule has a transition */
     {"x-amz-expected-bucket-owner x-amz-source-expected-bucket-owner", "kvfs"},
 };
 

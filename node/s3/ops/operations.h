@@ -20,6 +20,8 @@ extern const struct s3_operation op_list_buckets, op_create_bucket, op_head_buck
     op_abort_upload, op_list_parts, op_list_uploads, op_list_versions, op_get_object_attributes,
     op_post_object, op_get_bucket_cors, op_put_bucket_cors, op_delete_bucket_cors,
     op_get_bucket_versioning, op_get_bucket_acl, op_put_bucket_acl, op_get_object_acl,
-    op_put_object_acl;
+    op_put_object_acl, op_get_bucket_lifecycle, op_put_bucket_lifecycle, op_delete_bucket_lifecycle,
+    op_get_bucket_policy, op_put_bucket_policy, op_get_bucket_tagging, op_get_bucket_encryption,
+    op_get_bucket_object_lock, op_get_bucket_replication, op_get_bucket_website;
 
 #endif

@@ -47,10 +47,17 @@ static const struct {
     [S3_MAX_POST_PRE_DATA_LENGTH_EXCEEDED] = {"MaxPostPreDataLengthExceededError", 400},
     [S3_METADATA_TOO_LARGE] = {"MetadataTooLarge", 400},
     [S3_MISSING_CONTENT_LENGTH] = {"MissingContentLength", 411},
+    [S3_NO_ENCRYPTION_CONFIGURATION] = {"ServerSideEncryptionConfigurationNotFoundError", 404},
+    [S3_NO_OBJECT_LOCK_CONFIGURATION] = {"ObjectLockConfigurationNotFoundError", 404},
+    [S3_NO_REPLICATION_CONFIGURATION] = {"ReplicationConfigurationNotFoundError", 404},
     [S3_NO_SUCH_BUCKET] = {"NoSuchBucket", 404},
+    [S3_NO_SUCH_BUCKET_POLICY] = {"NoSuchBucketPolicy", 404},
     [S3_NO_SUCH_CORS_CONFIGURATION] = {"NoSuchCORSConfiguration", 404},
     [S3_NO_SUCH_KEY] = {"NoSuchKey", 404},
+    [S3_NO_SUCH_LIFECYCLE_CONFIGURATION] = {"NoSuchLifecycleConfiguration", 404},
+    [S3_NO_SUCH_TAG_SET] = {"NoSuchTagSet", 404},
     [S3_NO_SUCH_UPLOAD] = {"NoSuchUpload", 404},
+    [S3_NO_SUCH_WEBSITE_CONFIGURATION] = {"NoSuchWebsiteConfiguration", 404},
     [S3_NOT_IMPLEMENTED] = {"NotImplemented", 501},
     [S3_PRECONDITION_FAILED] = {"PreconditionFailed", 412},
     [S3_REQUEST_HEADER_SECTION_TOO_LARGE] = {"RequestHeaderSectionTooLarge", 400},
@@ -80,6 +87,9 @@ enum s3_code s3_code_of_errno(int err, struct err *why)
         return err_set(why, S3_METADATA_TOO_LARGE, "the file's attributes leave no room");
     case EACCES:
         return S3_ACCESS_DENIED;
+    case -ONLY_APPENDS:
+        return err_set(why, S3_ACCESS_DENIED,
+                       "append-only credentials cannot replace, delete or hide an object");
     case ENAMETOOLONG:
         return S3_KEY_TOO_LONG;
     case EFBIG:
@@ -88,6 +98,8 @@ enum s3_code s3_code_of_errno(int err, struct err *why)
         return err_set(why, S3_INVALID_ARGUMENT,
                        "a key that ends in / is a directory, and holds no data: add the file's "
                        "name to it");
+    case ENOMEDIUM: /* the upgrade is not complete */
+        return S3_INVALID_REQUEST;
     case ENOSPC:
         return S3_INSUFFICIENT_STORAGE;
     case EDQUOT:

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "common/base/text.h"
+#include "common/proto/attrs/ctime.h"
 #include "node/http/conditions.h"
 #include "node/s3/protocol/integrity.h"
 
@@ -51,15 +52,6 @@ static bool has_tag(const struct record *rec, const char *list)
     return record_has_etag(rec, span_str(list));
 }
 
-/* mv and cp -p bring an old mtime along, and the move of a directory even an old ctime. */
-static int64_t last_change_s(const struct record *rec)
-{
-    int64_t time_s = (rec->mtime_ns > rec->ctime_ns ? rec->mtime_ns : rec->ctime_ns) / NS_PER_S;
-    int64_t version_s = (int64_t)(ballot_time_us(rec->version.counter) / 1000000);
-
-    return time_s > version_s ? time_s : version_s;
-}
-
 /* False: there is no valid date, and so no condition. */
 static bool take_date(const char *date, int64_t *seconds)
 {
@@ -74,7 +66,7 @@ static bool has_changed(const struct preconditions *p, const struct record *rec)
     if (p->match != NULL)
         return !has_tag(rec, p->match);
     return take_date(p->unmodified_since, &since_s) && since_s != rec->mtime_ns / NS_PER_S &&
-           last_change_s(rec) > since_s;
+           record_last_change_s(rec) > since_s;
 }
 
 unsigned preconditions_read(const struct preconditions *p, const struct record *rec)
@@ -85,7 +77,7 @@ unsigned preconditions_read(const struct preconditions *p, const struct record *
         return 412;
     if (p->none_match != NULL)
         return has_tag(rec, p->none_match) ? 304 : 0;
-    return take_date(p->modified_since, &since_s) && last_change_s(rec) <= since_s ? 304 : 0;
+    return take_date(p->modified_since, &since_s) && record_last_change_s(rec) <= since_s ? 304 : 0;
 }
 
 int preconditions_write(const struct preconditions *p, const struct record *cur)

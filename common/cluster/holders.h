@@ -3,14 +3,14 @@
  * 0.11.0's with write-behind. Calls block. They return -EBUSY for such a mount, which err names,
  * with the way to end it; otherwise 0, or -errno with a text in err.
  */
-#ifndef KVFS_CTL_WRITE_HOLDERS_H
-#define KVFS_CTL_WRITE_HOLDERS_H
+#ifndef KVFS_COMMON_CLUSTER_HOLDERS_H
+#define KVFS_COMMON_CLUSTER_HOLDERS_H
 
 #include "common/base/id_map.h"
 #include "common/cluster/cluster.h"
 
 /* Looks for a mount that holds any key with this prefix. */
-int holders_check(struct cluster *cluster, struct span prefix, struct err *err);
+int holders_check_tree(struct cluster *cluster, struct span prefix, struct err *err);
 
 /* Remembers answers for some seconds. The caller sets the first two, which are borrowed. */
 struct holders {

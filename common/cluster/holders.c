@@ -2,7 +2,7 @@
  * holders.c - asks for the tenancies and the tree locks at, above and below a directory. A tree
  * lock only tells that some directory below is held, so the search for a key has to descend.
  */
-#include "ctl/write/holders.h"
+#include "common/cluster/holders.h"
 
 #include <errno.h>
 #include <string.h>
@@ -103,7 +103,7 @@ static int find(struct cluster *cluster, struct search *s, struct err *err)
     return 0;
 }
 
-int holders_check(struct cluster *cluster, struct span prefix, struct err *err)
+int holders_check_tree(struct cluster *cluster, struct span prefix, struct err *err)
 {
     struct search s = {.prefix = prefix};
     int rc = find(cluster, &s, err);

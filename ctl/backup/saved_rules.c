@@ -1,0 +1,53 @@
+/* saved_rules.c - a restored file has just changed, so a restored rule gives it its full age. */
+#include "ctl/backup/saved_rules.h"
+
+#include <errno.h>
+#include <inttypes.h>
+
+#include "common/cluster/cluster_trash.h"
+#include "common/expiry/cluster_expiry.h"
+#include "ctl/base/output.h"
+
+int saved_rules_read(struct cluster *c, struct read_args args, struct buf *out, struct err *why)
+{
+    int rc;
+
+    args.key = EXPIRY_RULES_KEY;
+    rc = cluster_read_expiry(c, &args, nullptr, out, nullptr, why);
+    return rc == -EACCES ? 0 : rc; /* Only for 0.11.0: it has no rules, and hides their key. */
+}
+
+int saved_rules_restore(struct cluster *c, struct span saved)
+{
+    struct expiry_edit edit = {.change.added = saved, .is_first = true};
+    struct err why;
+    int rc = cluster_check_trash(c, &why);
+
+    return rc < 0 ? rc : cluster_change_expiry(c, &edit, nullptr, &why);
+}
+
+static bool has_rule(struct span list, const struct expiry_rule *wanted)
+{
+    struct expiry_rule rule;
+
+    for (struct cursor c = cursor_of(list); expiry_rule_next(&c, &rule);)
+        if (expiry_rule_deletes(&rule) && rule.days == wanted->days &&
+            span_eq(rule.prefix, wanted->prefix))
+            return true;
+    return false;
+}
+
+size_t saved_rules_warn(struct span saved, struct span own, const char *reason)
+{
+    struct expiry_rule rule;
+    size_t n = 0;
+
+    for (struct cursor c = cursor_of(saved); expiry_rule_next(&c, &rule);) {
+        if (!expiry_rule_deletes(&rule) || has_rule(own, &rule))
+            continue;
+        output_warn("left out the expiry rule %.*s %" PRIu32 "d: %s", (int)rule.prefix.len,
+                    rule.prefix.data, rule.days, reason);
+        n++;
+    }
+    return n;
+}
