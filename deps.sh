@@ -4,7 +4,25 @@
 # It removes no package: it fails if one that is installed conflicts.
 # Without dpkg it installs nothing: it prints the dnf or pacman command, or else the names, for what is missing.
 # --list only prints the packages; `--list chroot` those that the mount and S3 tests need on another release.
+# Unless CC names another compiler, it adds Clang 22 where there is no GCC 16. Debian 12 has it in its security updates.
+# deps.sh --compiler - prints the value that CC needs, or nothing to leave the choice to meson.
 set -eu
+
+# The same versions as in meson.build. Clang's __GNUC__ is always 4.
+is_recent() { "$1" -E - <<<$'#if __GNUC__ < 16 && __clang_major__ < 22\n#error\n#endif' >/dev/null 2>&1; }
+
+compiler() {
+    if [ -n "${CC:-}" ]; then
+        echo "$CC"
+    elif is_recent cc; then
+        return
+    elif is_recent gcc-16; then
+        echo gcc-16
+    elif is_recent clang-22 || command -v apt-get >/dev/null; then
+        echo clang-22
+    fi
+}
+[ "${1:-}" != --compiler ] || { compiler; exit 0; }
 
 build=(gcc libc6-dev meson ninja-build pkg-config curl fuse3 libfuse3-dev libcurl4-openssl-dev libhiredis-dev libjansson-dev
        libgnutls28-dev libarchive-dev libexpat1-dev libmicrohttpd-dev librocksdb-dev libxxhash-dev procps util-linux mount
@@ -56,7 +74,7 @@ test)
     programs+=(awk python3 pytest openssl redis-server rsync xz setfacl setcap)
     libraries+=(cmocka)
     ;;
-*) echo "usage: deps.sh [--list] [build|test|full|soak]" >&2; exit 2 ;;
+*) echo "usage: deps.sh [--list] [build|test|full|soak], or deps.sh --compiler" >&2; exit 2 ;;
 esac
 [ -z "$list" ] || { printf '%s\n' "${want[@]}"; exit 0; }
 
@@ -90,6 +108,9 @@ if ! command -v dpkg-query >/dev/null || ! command -v apt-get >/dev/null; then
     exit 1
 fi
 
+if [[ $(compiler) == clang-22 && " ${want[*]} " != *" clang-22 "* ]] && ! is_recent clang-22; then
+    want+=(clang-22)
+fi
 for package in "${want[@]}"; do
     [ "$package" != awscli ] || ! command -v aws >/dev/null || continue # Ubuntu 24.04 has it only as a snap
     [ "$(dpkg-query -W -f='${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing+=("$package")
@@ -128,5 +149,7 @@ echo "Installing: ${missing[*]}"
 "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends --no-remove "${missing[@]}" >/dev/null || {
     echo "Nothing was removed. If an installed package conflicts, this command names it and asks:" >&2
     echo "    apt-get install --no-install-recommends ${missing[*]}" >&2
+    [[ " ${missing[*]} " != *" clang-22 "* ]] ||
+        echo "On Debian 12, clang-22 needs the suite bookworm-security in apt's sources." >&2
     exit 1
 }

@@ -149,9 +149,12 @@ fuse_problem() {
 }
 
 build() {
-    local ninja=(ninja -C build node/kvnode fs/kvfs ctl/kvctl) output
+    local ninja=(ninja -C build node/kvnode fs/kvfs ctl/kvctl) compiler output
     bash deps.sh build
-    [ -f build/build.ninja ] || output=$(meson setup build -Dtests=false 2>&1) || { echo "$output" >&2; exit 1; }
+    if [ ! -f build/build.ninja ]; then
+        compiler=$(bash deps.sh --compiler)
+        output=$(env ${compiler:+"CC=$compiler"} meson setup build -Dtests=false 2>&1) || { echo "$output" >&2; exit 1; }
+    fi
     [[ $("${ninja[@]}" -n) != *"no work to do"* ]] || return 0
     echo "Building kvfs. The first build takes a few minutes."
     # Only on a terminal does ninja keep its progress to one line.

@@ -15,4 +15,6 @@ case " $* " in
 *) packages='test' ;;
 esac
 bash deps.sh "$packages" || { echo "0 passed, 1 failed"; exit 1; }
+compiler=$(bash deps.sh --compiler)
+[ -z "$compiler" ] || export CC=$compiler
 exec python3 -B tests/runner/main.py "$@"
