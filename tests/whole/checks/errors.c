@@ -64,7 +64,7 @@ static bool is_lack_of_room(const struct attempt *a)
            (a->effect == READS && disks_shortages().of_value_us >= a->since_us);
 }
 
-/* mount.md, Open files: an old version is freed if "most of its replicas restarted". */
+/* limits.md, Open files: an old version is freed if "most of its replicas restarted". */
 static bool may_quorum_have_restarted(uint64_t since_us)
 {
     unsigned n_started = 0;
@@ -75,7 +75,7 @@ static bool may_quorum_have_restarted(uint64_t since_us)
 }
 
 /*
- * mount.md, Open files: readers "get `ESTALE` only if the nodes have freed that version", as when
+ * limits.md, Open files: readers "get `ESTALE` only if the nodes have freed that version", as when
  * "the nodes' disks ran low". http.md, Limits says the same of downloads. configuration.md on a
  * short `--block-lease`: "open files and uploads may lose data".
  */

@@ -250,7 +250,7 @@ static bool precedes(const struct change *a, const struct change *b)
 }
 
 /*
- * mount.md, Overwriting a file: it is published "after 10 s", or by `kvfs --sync`. limits.md, In a
+ * mount.md, Overwriting a file: it is hidden "for at most 10 s", or until a sync. limits.md, In a
  * container: "An unlock can publish another program's unfinished overwrite". Below a delegation,
  * overwrites are not atomic, and with write-behind any barrier publishes them.
  */
@@ -266,7 +266,7 @@ static bool may_be_split(const struct change *c)
            may_have_published(c->by, c->begun_us, min_u64(c->written_us, vt_now()));
 }
 
-/* mount.md, Overwriting a file: a stopped kvfs "publishes what has been written so far". */
+/* limits.md, Overwrites: a stopped kvfs "publishes what has been written so far". */
 static bool may_be_cut_short(const struct change *c, const struct view *v)
 {
     if (may_be_split(c) && public_us(c) >= v->horizon_us)

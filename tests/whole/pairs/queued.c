@@ -1,7 +1,7 @@
 /*
  * queued.c - a mount that is cut off changes files and closes them, which fails. Other clients then
  * change each file. Once the mount is back, its data must be stored, or be logged as discarded,
- * exactly as docs/guide/mount.md (Durability, Overwriting a file) and outages.md say.
+ * exactly as docs/guide/mount.md (Durability), limits.md (Overwrites) and outages.md say.
  */
 #include "tests/whole/checks/discards.h"
 #include "tests/whole/machines/mounts.h"

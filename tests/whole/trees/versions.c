@@ -44,7 +44,7 @@ struct choice choice_of(const struct version *newest, struct observer o)
     return (struct choice){newest, own != NULL ? own : v, o};
 }
 
-/* mount.md, Overwriting a file: a stopped kvfs "publishes what has been written so far". */
+/* limits.md, Overwrites: a stopped kvfs "publishes what has been written so far". */
 static bool is_visible(const struct choice *w, const struct version *v)
 {
     const struct session *s = v->by.session;

@@ -63,8 +63,8 @@ static bool sees_all(const struct moving *m, const struct program *p)
 }
 
 /*
- * limits.md, The old path: a call "can fail with `ESTALE` if it meets two renames [...] The first
- * may be an earlier one, if this is the thread's first call in that directory since". This checks
+ * limits.md, The old path: a call fails with `ESTALE` after "a second rename", or after one if the
+ * directory "was also renamed earlier, and the calling thread has not used it since". This checks
  * the latest call, on name i.
  */
 static bool may_be_refused(const struct moving *m, unsigned i, const struct program *p, int err)
