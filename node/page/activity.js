@@ -1,5 +1,6 @@
 // activity.js - shows an admin the clients.
-import { explain, get } from "./api.js";
+import { get } from "./api.js";
+import { pollCard } from "./cards.js";
 import { byId, html, update } from "./dom.js";
 import * as format from "./format.js";
 
@@ -50,13 +51,8 @@ function render({ nodes }) {
   byId("clients-card").hidden = false;
 }
 
-export async function pollActivity() {
-  if (!document.getElementById("clients")) return; // signed out
-  try {
+export function pollActivity() {
+  pollCard("clients", POLL_MS, async () => {
     if (!byId("status-view").hidden) render(await get("activity/overview"));
-  } catch (error) {
-    const note = document.getElementById("clients-note");
-    if (note) update(note, `may be out of date: ${explain(error)}`);
-  }
-  setTimeout(pollActivity, POLL_MS);
+  });
 }

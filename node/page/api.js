@@ -60,12 +60,22 @@
  */
 
 const TOKEN_ITEM = "kvfs-token";
+const STALLED_MS = 500; // browsers report the progress of an upload several times as often
 
 export class HttpError extends Error {
   /** @param {number} status @param {string} detail */
   constructor(status, detail) {
     super(detail);
     this.status = status;
+  }
+}
+
+/** The request may or may not have had its effect. */
+export class NoResponse extends Error {
+  /** @param {boolean} isSent the browser has sent all of the body */
+  constructor(isSent) {
+    super("no response");
+    this.isSent = isSent;
   }
 }
 
@@ -94,7 +104,7 @@ export function setToken(token) {
  * @property {Record<string, string>} [headers]
  * @property {Blob} [body] streamed, so it may be of any size
  * @property {(bytesSent: number) => void} [onProgress]
- * @property {AbortSignal} [signal]
+ * @property {AbortSignal} [signal] ignored once a body is sent, since the node will store that
  * @property {number} [timeoutMs] by default only the node's time limits apply
  */
 
@@ -110,14 +120,23 @@ export async function request(method, path, options = {}) {
   const { headers = {}, body, onProgress, signal, timeoutMs = 0 } = options;
   if (signal && signal.aborted) throw new Error("cancelled");
   const xhr = new XMLHttpRequest();
-  const abort = () => xhr.abort();
+  let isSent = Boolean(body && body.size === 0);
+  const abortUnlessSent = () => isSent || xhr.abort();
+  // The last report of progress may be outdated, so the next one decides.
+  const abort = () => body ? setTimeout(abortUnlessSent, STALLED_MS) : xhr.abort();
   xhr.open(method, path);
   xhr.responseType = "json";
   xhr.timeout = timeoutMs;
   xhr.setRequestHeader("Cache-Control", "no-cache, no-store");
   if (getToken()) xhr.setRequestHeader("Authorization", `Bearer ${getToken()}`);
   for (const [name, value] of Object.entries(headers)) xhr.setRequestHeader(name, value);
-  if (onProgress) xhr.upload.onprogress = ({ loaded }) => onProgress(loaded);
+  if (body) {
+    xhr.upload.onprogress = ({ loaded }) => {
+      isSent = loaded >= body.size;
+      if (onProgress) onProgress(loaded);
+      if (signal && signal.aborted) abortUnlessSent();
+    };
+  }
 
   if (signal) signal.addEventListener("abort", abort);
   await new Promise((resolve) => {
@@ -126,7 +145,7 @@ export async function request(method, path, options = {}) {
   });
   if (signal) signal.removeEventListener("abort", abort);
 
-  if (xhr.status === 0) throw new Error("no response");
+  if (xhr.status === 0) throw new NoResponse(isSent);
   if (xhr.status < 300) return xhr.response;
   throw new HttpError(xhr.status, (xhr.response || {}).detail || `HTTP ${xhr.status}`);
 }

@@ -1,5 +1,6 @@
 // dialog.js - modal dialogs.
-import { button, byId, html, swallow } from "./dom.js";
+import { explain } from "./api.js";
+import { button, byId, html, isTyping, swallow } from "./dom.js";
 import { nameProblem } from "./files.js";
 import * as format from "./format.js";
 
@@ -35,6 +36,11 @@ function awaitReading(dialog) {
   }, { capture: true });
 }
 
+export const hasDialog = () => Boolean(dashboard.querySelector("dialog"));
+
+/** True while a question that the user has not asked for would catch input meant for elsewhere. */
+export const isUserBusy = () => hasDialog() || isTyping() || dashboard.matches(":active");
+
 /** Gives each open dialog its harmless answer. */
 export function closeDialogs() {
   for (const dialog of dashboard.querySelectorAll("dialog")) dialog.close();
@@ -47,10 +53,10 @@ export function closeDialogs() {
  * @param {Child[]} content
  * @param {string[]} choices
  * @param {"primary" | "danger" | ""} style of the last choice
- * @param {() => boolean} isValid asked before the last choice is taken
+ * @param {() => Promise<boolean>} [submit] runs for the last choice; false keeps the dialog open
  * @returns {Promise<string>} the choice
  */
-export async function ask(title, content, choices, style = "", isValid = () => true) {
+export async function ask(title, content, choices, style = "", submit = undefined) {
   const last = choices[choices.length - 1];
   const dialog = /** @type {HTMLDialogElement} */ (
     html("dialog", { class: "card", "aria-label": title }));
@@ -58,9 +64,12 @@ export async function ask(title, content, choices, style = "", isValid = () => t
     html("div", { class: "buttons" },
       ...choices.slice(0, -1).map((choice) => button({}, choice, () => dialog.close(choice))),
       html("button", { class: style }, last))));
-  dialog.addEventListener("submit", (event) => {
+  dialog.addEventListener("submit", async (event) => {
     event.preventDefault();
-    if (isValid()) dialog.close(last);
+    if (dialog.hasAttribute("aria-busy")) return;
+    dialog.setAttribute("aria-busy", "true");
+    if (!submit || await submit()) dialog.close(last);
+    dialog.removeAttribute("aria-busy");
   });
   awaitReading(dialog);
   dashboard.append(dialog);
@@ -71,21 +80,37 @@ export async function ask(title, content, choices, style = "", isValid = () => t
 }
 
 /**
- * Resolves to the name of a file or folder, or to "" if the user cancels.
- * @param {string} title @param {string} verb the label of the button @param {format.Bytes} old
+ * Asks for the name of a file or folder until one works. Resolves to it, or to "" if the user
+ * cancels. An attempt that is under way then still decides the result, which may be its error.
+ * @param {{title: string, verb: string, what: string, old?: format.Bytes}} question
+ *   verb labels the button, and what completes "Cannot ..."
+ * @param {(name: format.Bytes) => Promise<void>} apply
  * @returns {Promise<format.Bytes>}
  */
-export async function askForName(title, verb, old = "") {
+export async function askForName({ title, verb, what, old = "" }, apply) {
   const value = format.editable(old);
   const field = /** @type {HTMLInputElement} */ (html("input",
     { "aria-label": "Name", placeholder: "Name", autocomplete: "off", value }));
   const problem = html("p", { class: "error", role: "alert" });
-  const choice = ask(title, [field, problem], ["Cancel", verb], "primary", () => {
-    const cause = nameProblem(format.bytesOfEditable(field.value));
+  let result = Promise.resolve("");
+  const closed = ask(title, [field, problem], ["Cancel", verb], "primary", async () => {
+    const name = format.bytesOfEditable(field.value);
+    const cause = nameProblem(name);
     problem.textContent = cause && `${format.sentence(cause)}.`;
-    return !cause;
+    if (cause || name === old) return !cause;
+    try {
+      result = apply(name).then(() => name);
+      await result;
+      return true;
+    } catch (error) {
+      result = Promise.resolve("");
+      problem.textContent = `Cannot ${what}: ${explain(error)}`;
+      field.focus();
+      return false;
+    }
   });
   const dot = value.lastIndexOf(".");
   field.setSelectionRange(0, dot > 0 ? dot : value.length); // typing keeps the extension
-  return await choice === verb ? format.bytesOfEditable(field.value) : "";
+  await closed;
+  return result;
 }

@@ -47,6 +47,10 @@ export function swallow(event) {
   event.stopImmediatePropagation();
 }
 
+export function isTyping() {
+  return Boolean(document.querySelector("input:not([type=checkbox], [type=file]):focus"));
+}
+
 /** The second click of a double click must not reach what the first has put under the pointer. */
 export function ignoreStrayClicks() {
   /** @type {EventTarget | null} */

@@ -1,8 +1,8 @@
 // files.js - operations on files and folders. A folder is a prefix that ends in "/".
-import { hasStatus, request } from "./api.js";
+import { hasStatus, NoResponse, request } from "./api.js";
 import { html } from "./dom.js";
 import * as format from "./format.js";
-import { folderOf } from "./places.js";
+import { folderOf, TRASH } from "./places.js";
 
 /**
  * @typedef {import("./format.js").Bytes} Bytes
@@ -81,6 +81,15 @@ async function firstEntry(prefix, snapshot = "", cursor = "") {
   return page.keys[0] || (page.cursor ? firstEntry(prefix, snapshot, page.cursor) : undefined);
 }
 
+/** @param {Bytes} folder @param {string} snapshot or TRASH @returns {Promise<boolean>} */
+export async function hasFolder(folder, snapshot, cursor = "") {
+  if (snapshot !== TRASH) return Boolean(await firstEntry(folder, snapshot));
+  const page = await listTrash({ prefix: folder, cursor, limit: "1" });
+  const { keys, prefixes = [], prefixes_base64: base64 = [] } = page;
+  if (keys.length + prefixes.length + base64.length > 0) return true;
+  return Boolean(page.cursor && await hasFolder(folder, snapshot, page.cursor));
+}
+
 /**
  * Resolves to the key's entry, if it exists. Unlike HEAD, a listing has the file's own mtime.
  * @param {Bytes} key
@@ -136,16 +145,48 @@ export async function restoreFile(key, id, current) {
   }
 }
 
-/** @param {Bytes} key @param {boolean} mayReplace @param {import("./api.js").Options} options */
-export async function storeFile(key, mayReplace, options) {
+/**
+ * A browser sends only what was chosen, and fails as for a network error if that has changed.
+ * @param {File} file
+ */
+async function refuseChanged(file) {
+  try {
+    await (file.size > 0 ? file.slice(0, 1) : file).arrayBuffer();
+  } catch {
+    throw new Error("the file on this device has changed, is gone or cannot be read");
+  }
+}
+
+/**
+ * The last bytes of an aborted upload may have left before the browser could report them.
+ * @param {Bytes} key @param {File} file @param {Entry | undefined} old
+ */
+async function hasArrived(key, file, old) {
+  const now = await stat(key).catch(() => undefined);
+  return Boolean(now && now.size === file.size && (!old || now.version !== old.version));
+}
+
+/**
+ * Resolves to false if the signal has prevented it.
+ * @param {Bytes} key @param {File} file @param {Entry | undefined} old which it may replace
+ * @param {{signal: AbortSignal, onProgress: (bytesSent: number) => void}} options
+ */
+export async function storeFile(key, file, old, options) {
   refuseLongName(key);
   await refuseFolder(key);
+  if (options.signal.aborted) return false;
   try {
     await request("PUT", pathOf(key),
-      { ...options, headers: mayReplace ? {} : { "If-None-Match": "*" } });
+      { ...options, body: file, headers: old ? {} : { "If-None-Match": "*" } });
+    return true;
   } catch (error) {
-    if (!hasStatus(error, 412)) throw error;
-    throw new Error(`someone else has created ${format.key(key)} in the meantime`);
+    if (hasStatus(error, 412)) {
+      throw new Error(`someone else has created ${format.key(key)} in the meantime`);
+    }
+    if (!(error instanceof NoResponse)) throw error;
+    if (options.signal.aborted && !error.isSent) return hasArrived(key, file, old);
+    await refuseChanged(file);
+    throw error.isSent ? new Error("no response, but the file may have been stored") : error;
   }
 }
 
@@ -160,6 +201,8 @@ export async function checkFolder(folder, root) {
   const entry = await stat(name);
   if (entry) throw new Error(`${format.key(name)} is a ${entry.type || "file"}`);
   refuseLongName(name);
+  const last = name.slice(folderOf(name).length);
+  if (!last || !fitsInPath(last)) throw new Error(nameProblem(last));
   await checkFolder(folderOf(name), root);
   return false;
 }

@@ -43,9 +43,9 @@ export function duration(s, round = Math.round) {
   return count(round(s / length), unit);
 }
 
-/** @param {string} rfc3339 */
-export function date(rfc3339) {
-  return new Date(rfc3339).toLocaleString(undefined, { dateStyle: "medium", timeStyle: "short" });
+/** @param {string} rfc3339 @param {"short" | "medium"} timeStyle "medium" has the seconds */
+export function date(rfc3339, timeStyle = "short") {
+  return new Date(rfc3339).toLocaleString(undefined, { dateStyle: "medium", timeStyle });
 }
 
 /** @param {string} text @returns {Bytes} */
@@ -94,6 +94,15 @@ export function editable(raw) {
 /** @param {string} text @returns {Bytes} */
 export const bytesOfEditable = (text) => text.replace(/./gsu, (c) =>
   /\p{Surrogate}/u.test(c) ? String.fromCharCode(c.charCodeAt(0) & 0xff) : bytesOf(c));
+
+/**
+ * Returns a name as it is, composed and decomposed: macOS may store é as e and an accent.
+ * @param {Bytes} raw @returns {Bytes[]}
+ */
+export function spellings(raw) {
+  const forms = ["NFC", "NFD"].map((form) => bytesOfEditable(editable(raw).normalize(form)));
+  return [...new Set([raw, ...forms])];
+}
 
 /**
  * Escapes invisible characters, and bytes that are not UTF-8.

@@ -5,6 +5,12 @@ import * as format from "./format.js";
 /** @typedef {import("./api.js").Diagnosis} Diagnosis */
 /** @typedef {{level: "good" | "warn" | "bad" | "unknown", label: string}} State */
 /** @typedef {State & {detail: string}} Notice */
+/**
+ * @typedef {object} Findings
+ * @property {Diagnosis["problems"]} problems
+ * @property {Notice[]} notices
+ * @property {State} [doubt] why the problems are not known
+ */
 
 const GRAVE_KINDS =
   ["no_quorum", "down", "misconfigured", "unhealthy", "displaced", "backup_failed"];
@@ -16,6 +22,22 @@ export function stateOf(peer) {
   if (peer.ring_agrees === false) return { level: "bad", label: "Misconfigured" };
   if (peer.recovering) return { level: "warn", label: "Recovering" };
   return { level: "good", label: "Healthy" };
+}
+
+/** @param {Diagnosis["problems"]} problems @returns {State["level"]} */
+const levelOf = (problems) =>
+  problems.some(({ kind }) => GRAVE_KINDS.includes(kind)) ? "bad" : "warn";
+
+/**
+ * Names the gravest problem of a node that would otherwise look healthy.
+ * @param {State} state @param {Diagnosis["problems"]} problems the node's
+ * @returns {State}
+ */
+export function withProblems(state, problems) {
+  if (state.level !== "good" || problems.length === 0) return state;
+  const { kind } = problems.find((each) => GRAVE_KINDS.includes(each.kind)) || problems[0];
+  const more = problems.length > 1 ? `, and ${problems.length - 1} more` : "";
+  return { level: levelOf(problems), label: format.sentence(kind.replace(/_/g, " ")) + more };
 }
 
 /**
@@ -47,13 +69,15 @@ export function noticesOf({ problems, may_stop_any: mayStopAny, stopping }) {
 /**
  * @param {Peer[]} peers
  * @param {boolean} hasQuorum
- * @param {Diagnosis["problems"]} problems
+ * @param {Findings} findings
  * @returns {State}
  */
-export function verdict(peers, hasQuorum, problems) {
+export function verdict(peers, hasQuorum, { problems, doubt }) {
   if (!hasQuorum) return { level: "bad", label: "No quorum" };
-  return problems.some(({ kind }) => DEGRADING_KINDS.includes(kind)) ||
-      peers.some((peer) => stateOf(peer).level !== "good")
-    ? { level: "warn", label: "Degraded, still serving" }
-    : { level: "good", label: "All nodes healthy" };
+  if (problems.some(({ kind }) => DEGRADING_KINDS.includes(kind)) ||
+      peers.some((peer) => stateOf(peer).level !== "good")) {
+    return { level: "warn", label: "Degraded, still serving" };
+  }
+  if (problems.length === 0) return doubt || { level: "good", label: "All nodes healthy" };
+  return { level: levelOf(problems), label: format.count(problems.length, "problem") };
 }

@@ -5,7 +5,7 @@ import { button, byId, html, inputById, onSubmit } from "./dom.js";
 import * as files from "./files.js";
 import * as format from "./format.js";
 import { Listing } from "./listing.js";
-import { folderOf, placeOf, TRASH, urlOf } from "./places.js";
+import { folderOf, placeOf, trailOf, TRASH, urlOf, usageUrlOf } from "./places.js";
 import { replicasCell } from "./replicas.js";
 import { Rows } from "./rows.js";
 import { snapshotNote } from "./snapshots.js";
@@ -20,8 +20,9 @@ import { underWay } from "./work.js";
  */
 
 // Requests may end after a sign-out has removed these from the document.
-const [card, note, partial, progress, failure, more, crumbs, deleteSelected] = ["keys-card",
-  "keys-note", "keys-partial", "keys-progress", "keys-error", "more", "crumbs", "delete-selected",
+const [card, note, partial, progress, failure, listFailure, more, crumbs, deleteSelected] = [
+  "keys-card", "keys-note", "keys-partial", "keys-progress", "keys-error", "list-error", "more",
+  "crumbs", "delete-selected",
 ].map(byId);
 
 // Carries the position across a reload. It names a folder, so it stays no longer than that.
@@ -55,6 +56,16 @@ async function attempt(what, action) {
     failure.textContent = `Cannot ${what}: ${explain(error)}`;
     return false;
   }
+}
+
+/**
+ * Publishes the height of an element that floats above the rows, as the CSS variable --ID.
+ * @param {string} id
+ */
+function keepRowsClearOf(id) {
+  const element = byId(id);
+  new ResizeObserver(() => card.style.setProperty(`--${id}`, `${element.offsetHeight}px`))
+    .observe(element);
 }
 
 export class KeyBrowser {
@@ -91,9 +102,7 @@ export class KeyBrowser {
   start() {
     onSubmit("search", () => {
       const sought = format.bytesOfEditable(inputById("prefix").value);
-      const prefix = folderOf(this.place.prefix) + sought;
-      if (prefix === this.place.prefix) this.listAgain();
-      else location.hash = urlOf(prefix, this.place.snapshot);
+      attempt(`find ${format.key(sought)}`, () => this.find(sought));
     });
     byId("snapshot").addEventListener("change", () => {
       location.hash = urlOf(this.place.prefix, inputById("snapshot").value);
@@ -112,6 +121,26 @@ export class KeyBrowser {
     byId("new-folder").addEventListener("click", () => this.askForFolder());
     startUploads(this.root, () => this.mayCreate() ? this.place.prefix : null,
       (keys) => this.refresh(keys));
+    keepRowsClearOf("keys-head");
+    keepRowsClearOf("uploads-card");
+  }
+
+  /**
+   * Enters only a folder that exists, since any other would look like an empty one.
+   * @param {Bytes} sought the beginning of a name, perhaps after a path
+   */
+  async find(sought) {
+    const { place } = this;
+    const [here, path] = [folderOf(place.prefix), folderOf(sought)];
+    for (const spelling of format.spellings(path)) {
+      if (path && !await files.hasFolder(here + spelling, place.snapshot)) continue;
+      if (place !== this.place || card.hidden) return; // the user has moved on
+      const prefix = here + spelling + sought.slice(path.length);
+      if (prefix === place.prefix) this.listAgain();
+      else location.hash = urlOf(prefix, place.snapshot);
+      return;
+    }
+    throw new Error(`there is no folder ${format.key(path)} here`);
   }
 
   mayRestore() {
@@ -159,22 +188,19 @@ export class KeyBrowser {
 
   renderTools() {
     const { prefix, snapshot } = this.place;
-    const links = [this.link(this.root || "All", this.root)];
-    const below = prefix.startsWith(this.root) ? prefix.slice(this.root.length) : "";
-    let path = this.root;
-    for (const name of below.match(/[^/]*\/|[^/]+/g) || []) {
-      path += name;
-      links.push(this.link(name, path));
-    }
-    crumbs.replaceChildren(...links);
+    crumbs.replaceChildren(
+      ...trailOf(prefix, this.root).map((step) => this.link(step.name, step.prefix)));
     const title = snapshot ? `Files in ${snapshot}` : "Files";
     byId("keys-title").textContent = snapshot === TRASH ? "Deleted files" : title;
     byId("date-title").textContent = snapshot === TRASH ? "Deleted" : "Modified";
     inputById("prefix").value = format.editable(prefix.slice(folderOf(prefix).length));
     byId("write-tools").hidden = byId("drop-hint").hidden = !this.mayCreate();
+    byId("keys-usage").setAttribute("href", usageUrlOf(folderOf(prefix)));
+    byId("keys-usage").hidden = Boolean(snapshot);
     byId("select-all-label").hidden = !this.mayWrite();
     failure.textContent = "";
     if (underWay.size === 0) progress.textContent = "";
+    crumbs.scrollLeft = crumbs.scrollWidth; // a phone shows only the end of a long path
   }
 
   /**
@@ -184,6 +210,7 @@ export class KeyBrowser {
   async load(request) {
     const generation = ++this.generation;
     note.textContent = "Loading…";
+    listFailure.textContent = "";
     more.hidden = true; // it would extend the listing that is being replaced
     try {
       const listing = await request;
@@ -195,7 +222,9 @@ export class KeyBrowser {
       return true;
     } catch (error) {
       if (generation === this.generation) {
-        note.textContent = `Cannot list the files: ${explain(error)}`;
+        const isStale = this.listing.items.length > 0;
+        note.textContent = isStale ? `${describe(this.listing)}, as listed earlier` : "";
+        listFailure.textContent = `Cannot list the files: ${explain(error)}`;
       }
       return false;
     } finally {
@@ -225,31 +254,38 @@ export class KeyBrowser {
     return this.refresh();
   }
 
-  /** @param {string} what @param {Bytes} key @param {() => Promise<void>} action */
-  async create(what, key, action) {
-    const isCreated = await attempt(what, action);
-    await this.refresh(isCreated ? [key] : []);
-    if (isCreated) this.rows.focus(key);
+  /**
+   * @param {Parameters<typeof askForName>[0]} question
+   * @param {(name: Bytes) => Bytes} keyOf @param {(key: Bytes) => Promise<void>} action
+   */
+  async create(question, keyOf, action) {
+    let [name, hasTried] = ["", false];
+    await attempt(question.what, async () => {
+      name = await askForName(question, (typed) => {
+        hasTried = true;
+        return action(keyOf(typed));
+      });
+    });
+    if (!hasTried) return;
+    await this.refresh(name ? [keyOf(name)] : []);
+    if (name) this.rows.focus(keyOf(name));
   }
 
-  async askForFolder() {
+  askForFolder() {
     const { prefix } = this.place;
-    const name = await askForName("New folder", "Create");
-    if (!name) return;
-    const folder = `${prefix}${name}/`;
-    await this.create("create the folder", folder, async () => {
+    const question = { title: "New folder", verb: "Create", what: "create the folder" };
+    return this.create(question, (name) => `${prefix}${name}/`, async (folder) => {
       if (await files.createFolder(folder, this.root)) return;
       throw new Error(`${format.key(folder)} already exists`);
     });
   }
 
   /** @param {Bytes} key */
-  async askToRename(key) {
+  askToRename(key) {
     const old = this.nameOf(key);
-    const name = await askForName(`Rename ${format.key(old)}`, "Rename", old);
-    if (!name || name === old) return;
-    const target = folderOf(key) + name;
-    await this.create(`rename ${format.key(key)}`, target, () => files.renameFile(key, target));
+    const [title, what] = [`Rename ${format.key(old)}`, `rename ${format.key(key)}`];
+    return this.create({ title, verb: "Rename", what, old }, (name) => folderOf(key) + name,
+      (target) => files.renameFile(key, target));
   }
 
   /** @param {Bytes} key @param {string} id */

@@ -1,7 +1,7 @@
 // listing.js - the entries of one place, as far as they have been loaded.
 import { keyOf, list, listTrash } from "./files.js";
 import * as format from "./format.js";
-import { TRASH } from "./places.js";
+import { folderOf, TRASH } from "./places.js";
 
 /**
  * @typedef {import("./format.js").Bytes} Bytes
@@ -19,6 +19,10 @@ export class Listing {
     this.items = [];
     /** @type {string | null} of the next page; null after the last */
     this.cursor = "";
+    const folder = folderOf(place.prefix);
+    /** Those left to list, one for each spelling of a search. The cursor is of the first. */
+    this.prefixes =
+      format.spellings(place.prefix.slice(folder.length)).map((name) => folder + name);
   }
 
   /**
@@ -28,8 +32,8 @@ export class Listing {
    */
   async extended(count, wanted = "") {
     if (this.cursor === null) return this;
-    const { prefix, snapshot } = this.place;
-    const params = { prefix, cursor: this.cursor, limit: String(PAGE_SIZE) };
+    const { snapshot } = this.place;
+    const params = { prefix: this.prefixes[0], cursor: this.cursor, limit: String(PAGE_SIZE) };
     const { keys, prefixes = [], prefixes_base64: base64 = [], cursor } =
       await (snapshot === TRASH
         ? listTrash(params)
@@ -39,11 +43,13 @@ export class Listing {
     const files = keys.filter((file) => file.size !== 0 || !keyOf(file).endsWith("/"));
 
     const next = new Listing(this.place);
-    next.cursor = cursor;
+    next.prefixes = this.prefixes.slice(cursor ? 0 : 1);
+    next.cursor = cursor || (next.prefixes.length > 0 ? "" : null);
     next.items = this.items
       .concat(folders.map((key) => ({ key })), files.map((file) => ({ key: keyOf(file), file })))
       .sort((a, b) => Number(!b.file) - Number(!a.file) || (a.key < b.key ? -1 : 1));
     const seeks = next.items.length < SEEK_MAX && next.items.every(({ key }) => key < wanted);
-    return next.items.length < count || seeks ? next.extended(count, wanted) : next;
+    const goesOn = next.items.length < count || seeks || next.cursor === "";
+    return goesOn ? next.extended(count, wanted) : next;
   }
 }

@@ -12,7 +12,6 @@ import { noticesOf, stateOf, verdict } from "./health.js";
 import { KeyBrowser } from "./keys.js";
 import { renderMove } from "./move.js";
 import { badge, renderNodes } from "./nodes.js";
-import { placeOf } from "./places.js";
 import { renderRing } from "./ring.js";
 import { askForToken, startSession } from "./session.js";
 import { renderTasks } from "./tasks.js";
@@ -39,10 +38,8 @@ const due = new Set();
 const relaying = new Set();
 /** @type {string[]} the current members; the key browser shares this array */
 const nodeIds = [];
-/** @type {import("./api.js").Diagnosis["problems"]} */
-let problems = [];
-/** @type {import("./health.js").Notice[]} */
-let notices = [];
+/** @type {import("./health.js").Findings} */
+let findings = { problems: [], notices: [], doubt: { level: "unknown", label: "Checking…" } };
 
 /**
  * Adds a status to its history, which begins anew after a restart.
@@ -84,8 +81,11 @@ async function refreshHistories(status) {
 
 /** @param {State} state @param {import("./health.js").Notice[]} shown */
 function renderSummary(state, shown) {
-  if (!placeOf(location.hash)) document.title = `${state.label} · kvfs`;
-  update(byId("verdict"), badge(state));
+  const isListed = !byId("problems").hidden; // only the Status view has the list
+  if (isListed) document.title = `${state.label} · kvfs`;
+  update(byId("verdict"), isListed || shown.length === 0
+    ? badge(state)
+    : html("a", { href: "#status" }, badge(state)));
   update(byId("problems"), ...shown.map(({ level, label, detail }) =>
     html("li", { class: level }, html("strong", {}, label), ` ${detail}`)));
 }
@@ -96,7 +96,7 @@ function renderDashboard({ status, samples }, states) {
   renderMove(status, histories);
   renderRing(status, states, samples);
   renderTraffic([...histories.values()]);
-  renderNodes(status.nodes, states, histories, problems);
+  renderNodes(status.nodes, states, histories, findings.problems);
   renderTasks([...histories.values()].map(([newest]) => newest));
 }
 
@@ -104,7 +104,7 @@ function renderDashboard({ status, samples }, states) {
 function render(cluster) {
   const peers = cluster.status.nodes;
   const backups = findBackups([cluster.status, ...[...histories.values()].flat()]);
-  renderSummary(verdict(peers, cluster.hasQuorum, problems), notices);
+  renderSummary(verdict(peers, cluster.hasQuorum, findings), findings.notices);
   renderDashboard(cluster, peers.map(stateOf));
   renderBackups(backups);
 }
@@ -144,10 +144,14 @@ async function pollProblems() {
   if (!document.getElementById("dashboard")) return; // signed out
   try {
     const diagnosis = await get("problems", PROBLEMS_TIMEOUT_MS);
-    [problems, notices] = [diagnosis.problems, noticesOf(diagnosis)];
+    findings = { problems: diagnosis.problems, notices: noticesOf(diagnosis) };
   } catch (error) {
     const label = `Cannot list the problems: ${explain(error)}.`;
-    [problems, notices] = [[], [{ level: "warn", label, detail: "Run kvctl status." }]];
+    findings = {
+      problems: [],
+      notices: [{ level: "warn", label, detail: "Run kvctl status." }],
+      doubt: { level: "warn", label: "Cannot list the problems" },
+    };
   }
   setTimeout(pollProblems, PROBLEMS_POLL_MS);
 }

@@ -1,7 +1,7 @@
 // nodes.js - the table of nodes.
 import { byId, html, hue, update } from "./dom.js";
 import * as format from "./format.js";
-import { downtimeOf } from "./health.js";
+import { downtimeOf, withProblems } from "./health.js";
 import { measure } from "./rates.js";
 
 /** @typedef {import("./api.js").Peer} Peer */
@@ -80,13 +80,14 @@ export function renderNodes(peers, states, histories, problems) {
   const titles = ["Node", "State", ...COLUMNS.map(([title]) => title)];
   const rows = peers.map((peer, i) => {
     const statuses = histories.get(peer.id);
-    const kinds = problems.filter(({ node }) => node === peer.id).map(({ kind }) => kind);
+    const own = problems.filter(({ node }) => node === peer.id);
+    const kinds = own.map(({ kind }) => kind);
     const about = statuses ? [statuses[0].version, peer.store].filter(Boolean).join(" · ") : "";
     const downtime = states[i].level === "bad" ? downtimeOf(peer) : "";
     const name = html("span", { class: `node ${hue(i)}` }, peer.id);
     return html("tr", {},
       html("th", { scope: "row" }, name, note([peer.addr, peer.zone].filter(Boolean).join(" · "))),
-      html("td", {}, badge(states[i]), note(downtime || about)),
+      html("td", {}, badge(withProblems(states[i], own)), note(downtime || about)),
       ...COLUMNS.map(([title, cell]) =>
         html("td", { "data-label": title }, ...(statuses ? cell(statuses, kinds) : []))));
   });

@@ -1,5 +1,6 @@
 // rows.js - the rows of the Files view, with their selection and the keyboard's focus.
-import { byId, html, inputById } from "./dom.js";
+import { hasDialog } from "./dialog.js";
+import { byId, html, inputById, isTyping } from "./dom.js";
 
 /**
  * @typedef {import("./format.js").Bytes} Bytes
@@ -7,7 +8,8 @@ import { byId, html, inputById } from "./dom.js";
  * @typedef {{item: Item, element: Element}} Row
  */
 
-const [body, crumbs, selectAll] = [byId("keys"), byId("crumbs"), inputById("select-all")];
+const [card, body, crumbs] = ["keys-card", "keys", "crumbs"].map(byId);
+const selectAll = inputById("select-all");
 
 /** @param {Element} row */
 const controlsOf = (row) => /** @type {HTMLElement[]} */ (
@@ -56,8 +58,9 @@ export class Rows {
     body.addEventListener("focusin", ({ target }) =>
       this.setCurrent(/** @type {Element} */ (target).closest("tr")));
     body.addEventListener("keydown", onKey);
-    body.addEventListener("keydown", ({ key }) => {
-      if (key === "Delete" && this.selected().length > 0) onDelete(this.selected());
+    document.addEventListener("keydown", ({ key }) => {
+      if (key !== "Delete" || !card.isConnected || card.hidden || isTyping() || hasDialog()) return;
+      if (this.selected().length > 0) onDelete(this.selected());
     });
     body.addEventListener("click", ({ target, shiftKey }) => {
       if (target instanceof HTMLInputElement) this.toggle(target, shiftKey);

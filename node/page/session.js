@@ -46,6 +46,7 @@ export function askForToken() {
   byId("dashboard").remove();
   byId("tabs").hidden = byId("sign-out").hidden = true;
   byId("sign-in").hidden = false;
+  document.title = "Signed out · kvfs"; // it may name a folder
   byId("token").focus();
 }
 

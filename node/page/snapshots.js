@@ -1,5 +1,6 @@
 // snapshots.js - lists the snapshots and their schedule, and offers them in the Files view.
-import { explain, get } from "./api.js";
+import { get } from "./api.js";
+import { hasFailed, pollCard } from "./cards.js";
 import { byId, html, inputById, update } from "./dom.js";
 import * as format from "./format.js";
 import { placeOf, TRASH, urlOf } from "./places.js";
@@ -52,7 +53,8 @@ export function renderSnapshotChoice() {
   const choices = [...new Set(["", TRASH, ...names, snapshot])]; // the URL may name any
   const menu = inputById("snapshot");
   update(menu, ...choices.map((value) =>
-    html("option", { value }, value === TRASH ? "Deleted files" : value || "Current")));
+    html("option", { value }, value === TRASH ? "Deleted files" : value || "Current")),
+  ...hasFailed("snapshots") ? [html("option", { disabled: "" }, "Cannot list the snapshots")] : []);
   if (menu.value !== snapshot) menu.value = snapshot;
 }
 
@@ -63,16 +65,8 @@ function render({ snapshots, schedule }) {
   update(byId("schedule"), tiers.length > 0 ? `keeps ${tiers.join(", ")}` : "no schedule");
   update(byId("snapshots"), ...snapshots.reverse().map(row));
   complete = snapshots.filter(({ taken }) => taken);
-  renderSnapshotChoice();
 }
 
-export async function pollSnapshots() {
-  if (!document.getElementById("snapshots")) return; // signed out
-  try {
-    render(await get("snapshots"));
-  } catch (error) {
-    const note = document.getElementById("schedule");
-    if (note) update(note, `may be out of date: ${explain(error)}`);
-  }
-  setTimeout(pollSnapshots, POLL_MS);
+export function pollSnapshots() {
+  pollCard("snapshots", POLL_MS, () => get("snapshots").then(render), renderSnapshotChoice);
 }

@@ -2,8 +2,8 @@
 //
 // Files are sent one at a time, which leaves the browser's other connections to the status polls.
 import { explain, hasStatus } from "./api.js";
-import { ask } from "./dialog.js";
-import { button, byId, html, update } from "./dom.js";
+import { ask, isUserBusy } from "./dialog.js";
+import { button, byId, html, isTyping, update } from "./dom.js";
 import { checkFolder, createFolder, stat, storeFile } from "./files.js";
 import * as format from "./format.js";
 import { acceptDrops, acceptPicks } from "./sources.js";
@@ -17,10 +17,12 @@ import { underWay } from "./work.js";
 const [panel, rows, summary, bar, closeButton, hint] = ["uploads-card", "uploads", "uploads-total",
   "uploads-bar", "uploads-close", "uploads-hint"].map(byId);
 
+const BUSY_POLL_MS = 250;
+
 /** @type {Set<Upload>} those that wait or run */
 const pending = new Set();
-/** @type {Set<Upload>} those whose row says why they did not finish */
-const abandoned = new Set();
+/** @type {Set<Upload>} those that have ended, and whose row says what did not go as asked */
+const reported = new Set();
 // bytesDone includes what was skipped, cancelled or has failed, so that the bar reaches its end.
 const NO_TOTAL = { files: 0, filesStored: 0, bytes: 0, bytesDone: 0 };
 let total = { ...NO_TOTAL }; // since the queue was last empty
@@ -38,13 +40,17 @@ function renderTotal() {
 /** Starts the panel's account anew, while nothing is pending. */
 function clearPanel() {
   total = { ...NO_TOTAL };
-  abandoned.clear();
+  reported.clear();
   rows.replaceChildren();
   hint.hidden = panel.hidden = true;
 }
 
 function cancelAll() {
   for (const upload of pending) upload.cancel();
+}
+
+function leaveField() {
+  if (isTyping()) /** @type {HTMLElement} */ (document.activeElement).blur();
 }
 
 /** What was dropped or chosen at once. */
@@ -57,9 +63,11 @@ class Batch {
     this.uploads = sources.map((source) => new Upload(source, this));
   }
 
-  /** @param {Bytes} key */
-  async confirmReplace(key) {
+  /** @param {Bytes} key @param {Upload} upload */
+  async confirmReplace(key, upload) {
     if (!this.choice.endsWith(" all")) {
+      await upload.awaitAttention();
+      if (upload.isCancelled) return false;
       this.choice = await ask(`Replace ${format.key(key)}?`,
         [html("p", {}, "A file of this name already exists.")],
         ["Skip", "Skip all", "Cancel all", "Replace all", "Replace"], "danger");
@@ -75,7 +83,7 @@ class Batch {
   }
 }
 
-/** The upload of one source. Its row goes away at the end, unless it shows an error. */
+/** The upload of one source. Its row goes away at the end, unless it has something to report. */
 class Upload {
   /** @param {Source} source @param {Batch} batch */
   constructor(source, batch) {
@@ -88,13 +96,17 @@ class Upload {
     this.bytesDone = 0;
     this.files = 0;
     this.filesStored = 0;
+    this.isStoring = false; // only the node's response can tell what a cancellation achieves
+    /** @type {Bytes[]} the paths of the files that exist, and were left alone */
+    this.skipped = [];
+    this.source = source.name;
     this.controller = new AbortController();
     this.name = html("bdi", {}, format.key(format.bytesOf(source.name)));
     this.status = html("span", { class: "muted" }, "Waiting");
     this.row = html("li", {}, this.name, this.status,
       button({ class: "link" }, "Cancel", () => this.cancel()));
     rows.append(this.row);
-    for (const earlier of abandoned) if (earlier.key === this.key) earlier.forget();
+    for (const earlier of reported) if (earlier.key === this.key) earlier.forget();
     if (source.lacksEmptyFolders) hint.hidden = false;
     pending.add(this);
     underWay.add(this);
@@ -130,45 +142,60 @@ class Upload {
     renderTotal();
   }
 
-  end() {
+  /** @param {Element[]} report about the current file; it stays in the row */
+  end(...report) {
     if (!pending.delete(this)) return;
     underWay.delete(this);
-    this.row.remove();
+    this.controller.abort();
     this.advanceTo(this.bytes);
+    if (report.length === 0) this.name.textContent = format.key(format.bytesOf(this.source));
+    if (this.skipped.length > 0) report.push(this.listSkipped());
+    if (report.length === 0) {
+      this.row.remove();
+      return;
+    }
+    this.row.replaceChildren(this.name, ...report);
+    reported.add(this);
+  }
+
+  listSkipped() {
+    if (!this.source.endsWith("/")) return html("span", { class: "muted" }, "Skipped: it exists");
+    return html("details", { class: "muted" },
+      html("summary", {}, `Skipped ${format.count(this.skipped.length, "existing file")}`),
+      html("bdi", {}, this.skipped.map(format.key).join("\n")));
   }
 
   cancel() {
     this.controller.abort();
-    this.end();
+    if (this.isStoring) this.status.textContent = "Cancelling, unless it is too late…";
+    else this.end();
   }
 
   /** @param {unknown} error */
   fail(error) {
-    if (this.isCancelled) return;
+    if (!pending.has(this)) return;
     const rest = this.parts.length > 1 ? " (this ends the upload of its folder)" : "";
-    this.abandon({ class: "error", role: "alert" }, `Upload failed: ${explain(error)}${rest}`);
+    const text = `Upload failed: ${explain(error)}${rest}`;
+    this.end(html("span", { class: "error", role: "alert" }, text));
     // Without space, a quorum or a token, each further file would fail in the same way.
     if (![401, 503, 507].some((status) => hasStatus(error, status))) return;
     for (const upload of this.batch.uploads) {
-      if (pending.has(upload)) upload.abandon({ class: "muted" }, "Not uploaded");
+      upload.end(html("span", { class: "muted" }, "Not uploaded"));
     }
   }
 
-  /**
-   * Cancels the upload, and leaves a row that says why.
-   * @param {Record<string, string>} attributes @param {string} text
-   */
-  abandon(attributes, text) {
-    const next = this.row.nextSibling;
-    this.cancel();
-    this.row.replaceChildren(this.name, html("span", attributes, text));
-    rows.insertBefore(this.row, next);
-    abandoned.add(this);
+  /** Holds a question back while the user is busy with something else. */
+  async awaitAttention() {
+    if (!isUserBusy()) return;
+    this.status.replaceChildren("It exists. ", button({ class: "link" }, "Decide", leaveField));
+    while (isUserBusy() && !this.isCancelled) {
+      await new Promise((resolve) => setTimeout(resolve, BUSY_POLL_MS));
+    }
   }
 
-  /** Takes an abandoned upload out of the account, since it is being repeated. */
+  /** Takes a reported upload out of the account, since it is being repeated. */
   forget() {
-    abandoned.delete(this);
+    reported.delete(this);
     this.row.remove();
     total.files -= this.files;
     total.filesStored -= this.filesStored;
@@ -206,13 +233,28 @@ class Upload {
     if (old && old.type && this.batch.choice !== "Skip all") {
       throw new Error(`${format.key(key)} is a ${old.type}; delete it first`);
     }
-    if (!old || await this.batch.confirmReplace(key)) {
-      const options = { body: file, onProgress, signal: this.controller.signal };
-      await storeFile(key, Boolean(old), options);
-      this.filesStored++;
-      total.filesStored++;
+    if (!old || await this.batch.confirmReplace(key, this)) {
+      await this.store(key, file, old, onProgress);
+    } else {
+      this.skipped.push(key.slice(this.batch.folder.length));
     }
     onProgress(file.size);
+  }
+
+  /**
+   * @param {Bytes} key @param {File} file @param {import("./files.js").Entry | undefined} old
+   * @param {(bytesSent: number) => void} onProgress
+   */
+  async store(key, file, old, onProgress) {
+    const { signal } = this.controller;
+    this.isStoring = true;
+    const isStored = await storeFile(key, file, old, { onProgress, signal });
+    this.isStoring = false;
+    this.filesStored += Number(isStored);
+    total.filesStored += Number(isStored);
+    if (!this.isCancelled) return;
+    const text = `Too late to cancel: the file was ${old ? "replaced" : "stored"}`;
+    this.end(...isStored ? [html("span", { class: "error", role: "alert" }, text)] : []);
   }
 }
 
@@ -228,6 +270,7 @@ export function startUploads(root, destination, onChange) {
     const folder = destination();
     if (folder === null) return;
     if (pending.size === 0) clearPanel();
+    leaveField(); // a drop leaves the focus where it is
     const batch = new Batch(sources, folder, root);
     panel.hidden = false;
     renderTotal();

@@ -39,7 +39,7 @@ def expect_problem(pattern, is_shown=True):
 
 def check_keys(c):
     with t.claim("keys named like markup stay text, and odd bytes are escaped"):
-        page.emulate(1200, 950, "light")  # a narrow window omits the replicas
+        page.emulate(1200, 950, "light")
         page.click("Files")
         page.expect(NAMES, ["a+b %/", "\\xff/", *MARKUP, "é\\u{202e}"])
         eq(page.eval("document.querySelectorAll('main script, main img').length"), 0)

@@ -1,37 +1,20 @@
 """test_page_files.py - files in the status page, in headless Chromium."""
-import contextlib
 import filecmp
 import os
+import unicodedata
 from urllib.parse import quote
 
 import pytest
 
-from clusters.keys import list_keys
-from host.browser import DELETE, END, ENTER, ESCAPE, LIMIT_S, SHIFT, TAB
-from kvctl import create_token, kvctl
+from host.browser import DELETE, END, ENTER, ESCAPE, LIMIT_S, SHIFT, TAB, UP
+from kvctl import kvctl
 from kvtest import soon, wait_until
+from features.page import Files, expect_within, sign_in
 from features.quotas import set_quota
 from features.trash_tokens import token_with_trash
-from clusters.secured import SecuredCluster
 
 NAMES, MIB = "#keys th", 1 << 20
 LARGE_MIB = 64
-
-
-class Files(SecuredCluster):
-    def put(self, key, value=b"value", headers=None):
-        assert self.http("PUT", f"/kv/{quote(key)}", value, headers).status in (200, 201)
-
-    def get(self, key):
-        return self.http("GET", f"/kv/{quote(key)}").body
-
-    def put_many(self, keys):
-        with contextlib.closing(self.connect()) as connection:
-            for key in keys:
-                assert self.http("PUT", f"/kv/{key}", b"", conn=connection).status == 201
-
-    def keys(self):
-        return list_keys(self)
 
 
 @pytest.fixture
@@ -60,21 +43,10 @@ def download(page, tmp_path_factory):
     return save
 
 
-def sign_in(page, cluster, *options, name="visitor", make_token=create_token):
-    page.expect("main h2", ["This cluster requires a token"])
-    page.paste(make_token(cluster, name, *options))
-    page.press(ENTER)
-    page.expect("#keys-title", ["Files"])
-
-
 def local(path, data=b"new"):
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(data)
     return path
-
-
-def expect_within(page, selector, text):
-    soon(lambda: [text in shown or shown for shown in page.texts(selector)], [True], LIMIT_S)
 
 
 def test_a_special_file_shows_its_type_instead_of_a_size(page, cluster, mount):
@@ -103,7 +75,7 @@ def test_history_and_links_keep_the_folder(page, cluster):
     page.expect(NAMES, ["file"])
 
     page.open(cluster.url(1, "/#files/secret/%"))
-    expect_within(page, "#keys-note", "token with the prefix team/")
+    expect_within(page, "#list-error", "token with the prefix team/")
     page.click("team/", "a/")
     page.expect(NAMES, [odd, "other"])
     page.focus("#prefix")
@@ -154,7 +126,8 @@ def test_renaming_and_deleting_a_selection(page, cluster):
     for old, typed, error in ("a.txt", "b", "b.txt already exists"), ("c", "dir", "dir is a folder"):
         page.click(f"Rename {old}")
         page.press(typed + ENTER)
-        page.expect("#keys-error", [f"Cannot rename team/{old}: team/{error}"])
+        page.expect("dialog .error", [f"Cannot rename team/{old}: team/{error}"])
+        page.click("Cancel")
     page.click("Rename a.txt")
     page.press("z +" + ENTER)
     page.expect(NAMES, ["dir/", "b.txt", "c", "d", "z +.txt"])
@@ -197,6 +170,7 @@ def test_a_large_file_with_progress_on_a_slow_link(page, cluster, download, tmp_
     page.expect("#uploads bdi", ["large.bin"])
     wait_until(lambda: 0 < page.eval("document.querySelector('#uploads-bar').value") < 1, LIMIT_S, "progress")
     page.click("Cancel")
+    page.expect("#uploads-total, #uploads li", ["Uploaded 0 of 1 file"])
     page.limit_upload(-1)
     page.drop("#keys-card", local(tmp_path / "next"))
     page.expect(NAMES, ["next"])
@@ -253,7 +227,8 @@ def test_folders_are_created_uploaded_and_deleted(page, cluster, tmp_path):
     page.expect(NAMES, ["..new/", "tree2"])
     page.click("New folder")
     page.press("tree2" + ENTER)
-    page.expect("#keys-error", ["Cannot create the folder: team/tree2 is a file"])
+    page.expect("dialog .error", ["Cannot create the folder: team/tree2 is a file"])
+    page.click("Cancel")
 
     names = [f"tree/sub/{i:03}" for i in range(101)]  # Chromium reads 100 entries at a time
     for name in names:
@@ -329,7 +304,7 @@ def test_a_read_only_token_is_offered_no_changes(page, cluster, download, tmp_pa
     cluster.put("team/d/a")
     sign_in(page, cluster, "--role", "read-only", "--prefix", "team/")
     page.expect("#keys-card :is(a, button, [type=checkbox])",
-                ["team/", "Refresh", "Find", "d/", "Download", "Versions"])
+                ["team/", "Usage", "Refresh", "Find", "d/", "Download", "Versions"])
     page.drop("#keys-card", local(tmp_path / "b"))
     assert download("a").read_bytes() == b"value"
     assert page.texts("#uploads li, #drop-hint") == []
@@ -455,7 +430,8 @@ def test_an_upload_neither_changes_a_symlink_nor_hides_a_file(page, cluster, mou
         page.expect("#uploads .error", [f"Upload failed: {cause}"])
         page.click("New folder")
         page.press("sub" + ENTER)
-        page.expect("#keys-error", [f"Cannot create the folder: {cause}"])
+        page.expect("dialog .error", [f"Cannot create the folder: {cause}"])
+        page.click("Cancel")
     assert (cluster.keys(), cluster.get("link")) == (["a.txt", "link"], b"a.txt")
 
 
@@ -480,7 +456,7 @@ def test_a_refused_name_or_token_is_explained(page, cluster):
         page.click("Cancel")
     page.click("New folder")
     page.press("w" + ENTER)
-    page.expect("#keys-error", ["Cannot create the folder: w/ already exists"])
+    page.expect("dialog .error", ["Cannot create the folder: w/ already exists"])
     assert cluster.keys() == ["a.txt", "w/file"]
 
 
@@ -504,11 +480,12 @@ def test_a_list_can_be_refreshed(page, cluster):
         soon(lambda: len(page.texts(NAMES)), count)
     cluster.kill9(2, 3)
     page.click("Refresh")
-    expect_within(page, "#keys-note", "Cannot list the files")
+    expect_within(page, "#list-error", "Cannot list the files")
     cluster.start(2, 3)
     page.expect("#verdict", ["All nodes healthy"])
     page.click("Files")
     page.expect("#keys-note", ["3 items"])
+    assert page.texts("#list-error") == [""]
 
 
 def test_a_few_keys_lead_from_any_row_to_delete(page, cluster):
@@ -617,3 +594,203 @@ def test_the_page_suits_a_phone(page, cluster, tmp_path):
     page.click("Close", "Status")
     page.expect("#snapshots a", ["monday"])
     check()
+    page.click("a/")
+    page.expect("#usage th", ["Directly in this folder"])
+    check()
+
+
+@pytest.mark.parametrize("data", [b"new", b""])
+def test_a_late_cancel_says_that_the_file_was_replaced(page, cluster, tmp_path, data):
+    cluster.put("a", b"old")
+    sign_in(page, cluster)
+    page.choose("#picker", local(tmp_path / "a", data), local(tmp_path / "b"))
+    page.expect("dialog h2", ["Replace a?"])
+    with page.holding_responses("PUT"):
+        page.click("Replace")
+        soon(lambda: cluster.get("a"), data)
+        page.click("Cancel all")
+        page.expect("#uploads .muted", ["Cancelling, unless it is too late…"])
+    page.expect("#uploads-total, #uploads .error",
+                ["Uploaded 1 of 2 files", "Too late to cancel: the file was replaced"])
+    page.expect("#keys .new th", ["a"])
+    assert cluster.keys() == ["a"]
+
+
+def test_a_cancel_in_time_keeps_the_old_file(page, cluster, tmp_path):
+    cluster.put("a", b"old")
+    sign_in(page, cluster)
+    page.limit_upload(64 << 10)
+    page.choose("#picker", local(tmp_path / "a", bytes(LARGE_MIB * MIB)))
+    page.click("Replace")
+    wait_until(lambda: page.eval("document.querySelector('#uploads-bar').value") > 0, LIMIT_S, "progress")
+    page.click("Cancel")
+    page.expect("#uploads-total, #uploads li", ["Uploaded 0 of 1 file"])
+    assert cluster.get("a") == b"old"
+
+
+@pytest.mark.parametrize("field", ["dialog input", "#prefix"])
+def test_a_question_waits_while_the_user_types(page, cluster, tmp_path, field):
+    cluster.put("b", b"old")
+    sign_in(page, cluster)
+    with page.holding_responses("PUT"):
+        page.choose("#picker", *(local(tmp_path / name) for name in "ab"))
+        if field != "#prefix":
+            page.click("New folder")
+        page.focus(field)
+        page.press("my")
+    page.expect("#uploads .muted", ["It exists. Decide"])
+    page.press(" notes")
+    assert page.eval("document.activeElement.value") == "my notes"
+    page.click("Decide" if field == "#prefix" else "Create")
+    page.click("Replace")
+    page.expect("#uploads-total", ["Uploaded 2 of 2 files"])
+    assert cluster.get("b") == b"new"
+
+
+def test_skipped_files_are_named(page, cluster, tmp_path):
+    cluster.put_many(["single", "tree/<b>", "tree/sub/old"])
+    for name in "<b>", "new", "sub/old":
+        local(tmp_path / "tree" / name)
+    sign_in(page, cluster)
+    page.drop("#keys-card", local(tmp_path / "single"), tmp_path / "tree")
+    page.click("Skip all")
+    page.expect("#uploads-total, #uploads li > *",
+                ["Uploaded 1 of 4 files", "single", "Skipped: it exists", "tree/", "Skipped 2 existing files"])
+    page.focus("#uploads summary")
+    page.press(ENTER)
+    soon(lambda: [sorted(text.split()) for text in page.texts("#uploads details bdi")], [["tree/<b>", "tree/sub/old"]])
+
+
+def test_a_queued_file_that_changes_is_blamed(page, cluster, tmp_path):
+    first, changed, gone = (local(tmp_path / name) for name in ("a", "changed", "gone"))
+    cluster.put("a")
+    sign_in(page, cluster)
+    page.choose("#picker", first, changed, gone)
+    page.expect("dialog h2", ["Replace a?"])
+    changed.write_bytes(b"longer")
+    os.utime(changed, (1, 1))
+    gone.unlink()
+    page.click("Replace")
+    cause = "the file on this device has changed, is gone or cannot be read"
+    page.expect("#uploads .error", [f"Upload failed: {cause}"] * 2)
+    assert cluster.keys() == ["a"]
+
+
+def box_of(page, selector):
+    return page.eval("document.querySelector(arguments[0]).getBoundingClientRect()", selector)
+
+
+def test_a_failed_refresh_shows_in_the_toolbar(page, cluster):
+    cluster.put_many(f"{i:03}" for i in range(120))
+    sign_in(page, cluster)
+    page.expect("#keys-note", ["120 items"])
+    page.focus("[aria-label='Select 060']")
+    cluster.kill9(2, 3)
+    page.click("Refresh")
+    expect_within(page, "#keys-head #list-error", "Cannot list the files: ")
+    assert 0 < box_of(page, "#list-error")["top"] < 200
+    assert page.texts("#keys-note") == ["120 items, as listed earlier"]
+
+
+def test_a_deep_folder_leaves_a_phone_room_for_the_list(page, cluster):
+    folder = "".join(f"a-long-folder-name-{level}/" for level in range(12))
+    cluster.put_many(f"{folder}{i:02}" for i in range(30))
+    page.emulate(390, 844, "light")
+    page.open(cluster.url(1, f"/#files/{folder}"))
+    sign_in(page, cluster)
+    page.expect("#keys-note", ["30 items"])
+    assert box_of(page, "#keys-head")["height"] < 844 / 5
+    assert box_of(page, "#crumbs a:last-child")["right"] <= box_of(page, "#crumbs")["right"] + 1
+    assert page.eval("document.documentElement.scrollWidth") == 390
+    page.focus("[aria-label='Select 29']")
+    for _ in range(29):
+        page.press(UP)
+        assert box_of(page, ":focus")["top"] >= box_of(page, "#keys-head")["bottom"]
+    assert page.eval("document.activeElement.ariaLabel") == "Select 00"
+
+
+def test_the_delete_key_follows_select_all(page, cluster):
+    cluster.put_many("ab")
+    sign_in(page, cluster)
+    page.expect(NAMES, ["a", "b"])
+    page.tap(page.centre("Select all that are shown"))
+    page.press(DELETE * 2)
+    page.expect("dialog h2", ["Delete 2 items?"])
+    page.press(ESCAPE)
+    page.expect("dialog", [])
+    page.focus("#prefix")
+    page.press(DELETE)
+    assert page.texts("dialog") == []
+
+
+def find(page, text):
+    page.eval("(field => (field.focus(), field.select()))(document.querySelector('#prefix'))")
+    page.paste(text)
+    page.press(ENTER)
+
+
+def test_find_matches_composed_and_decomposed_names(page, cluster):
+    composed, decomposed = (unicodedata.normalize(form, "été") for form in ("NFC", "NFD"))
+    for key in f"{composed} 1", f"{decomposed} 2", f"{decomposed}/inner", "other":
+        cluster.put(key)
+    sign_in(page, cluster)
+    for typed in composed, decomposed:
+        find(page, typed)
+        page.expect("#keys-note", [f'3 items beginning with "{typed}"'])
+        assert page.texts(NAMES) == [f"{decomposed}/", f"{decomposed} 2", f"{composed} 1"]
+    find(page, f"{composed}/in")
+    page.expect(NAMES, ["inner"])
+
+
+def test_find_enters_only_a_folder_that_exists(page, cluster, tmp_path):
+    cluster.put_many(["d/file", "d/gone/file"])
+    page.open(cluster.url(1, "/#files/d/"))
+    sign_in(page, cluster)
+    for path in "../", "./", "/", "absent/":
+        find(page, path)
+        page.expect("#keys-error", [f"Cannot find {path}: there is no folder {path} here"])
+        assert page.eval("location.hash") == "#files/d/"
+    page.open(cluster.url(1, "/#files/d/../"))
+    page.expect("#keys-note", ["No files here."])
+    page.choose("#picker", local(tmp_path / "new"))
+    page.expect("#uploads .error", ["Upload failed: a name cannot be . or .."])
+    assert cluster.keys() == ["d/file", "d/gone/file"]
+
+
+def test_find_enters_a_deleted_folder(page, cluster):
+    cluster.put("gone/deep/file")
+    sign_in(page, cluster, make_token=token_with_trash)
+    page.click("Delete gone/", "Delete")
+    page.expect("#keys-note", ["No files here."])
+    page.open(cluster.url(1, "/#files/?deleted"))
+    page.expect(NAMES, ["gone/"])
+    find(page, "gone/")
+    page.expect(NAMES, ["deep/"])
+
+
+def test_a_refused_name_can_be_corrected(page, cluster):
+    cluster.put_many(["a.txt", "report.txt"])
+    sign_in(page, cluster)
+    page.click("Rename a.txt")
+    page.press("report" + ENTER)
+    page.expect("dialog .error", ["Cannot rename a.txt: report.txt already exists"])
+    page.press("2" + ENTER)
+    page.expect("#keys th, dialog", ["report.txt", "report2.txt"])
+
+    page.click("Rename report2.txt")
+    with page.holding_responses("POST"):  # the error outlives its dialog
+        page.press("report" + ENTER)
+        page.click("Cancel")
+        page.expect("dialog", [])
+    page.expect("#keys-error", ["Cannot rename report2.txt: report.txt already exists"])
+
+
+@pytest.mark.parametrize("width", [390, 840, 1088])
+def test_a_narrow_window_names_the_nodes_of_a_key(page, cluster, width):
+    cluster.put("file")
+    page.emulate(width, 800, "light")
+    sign_in(page, cluster)
+    page.expect("#keys .node", [each["id"] for each in cluster.http("GET", "/replicas/file").json()["replicas"]])
+    for i in 1, 2, 3:
+        assert box_of(page, f"#keys .node:nth-child({i})")["right"] <= box_of(page, "#keys .replicas")["right"] <= width
+    assert box_of(page, "#keys th")["width"] > 120

@@ -11,7 +11,8 @@ import tempfile
 from kvtest import request, soon, unavailable_on_host, wait_until
 
 LIMIT_S = 60
-TAB, ENTER, SHIFT, ESCAPE, END, DOWN, DELETE = "\ue004", "\ue007", "\ue008", "\ue00c", "\ue010", "\ue015", "\ue017"
+TAB, ENTER, SHIFT, ESCAPE, END, DELETE = "\ue004", "\ue007", "\ue008", "\ue00c", "\ue010", "\ue017"
+UP, DOWN = "\ue013", "\ue015"
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
          "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--hide-scrollbars",
          "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1"]
@@ -128,6 +129,22 @@ class Browser:
         self.devtools("Network.enable")
         self.devtools("Network.emulateNetworkConditions", offline=False, latency=0, downloadThroughput=-1,
                       uploadThroughput=bytes_per_s)
+
+    @contextlib.contextmanager
+    def holding_responses(self, method):
+        """Keeps the page from learning the result of its XMLHttpRequests with this method, as a slow link would."""
+        self.eval("""((method, proto) => {
+            const {open} = proto, released = new Promise(resolve => window.release = () => resolve(proto.open = open));
+            proto.open = function (...call) {
+                if (call[0] === method) Object.defineProperty(this, "onloadend", {
+                    set(handler) { this.addEventListener("loadend", () => released.then(handler)); }});
+                open.apply(this, call);
+            };
+        })(arguments[0], XMLHttpRequest.prototype)""", method)
+        try:
+            yield
+        finally:
+            self.eval("void release()")
 
     def emulate(self, width, height, scheme):
         self.devtools("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1,
