@@ -140,7 +140,7 @@ def test_the_page_shows_jobs_and_downtime(cluster):
         store(cluster, odd)
         page.expect("#problems .bad strong", [f"The backup of the prefix '{MARKUP}' to {MARKUP} has failed: {MARKUP}."])
         page.expect("#backups-note", ["No backup covers the whole cluster. To set one up, run kvctl offsite enable."])
-        page.expect("#verdict", ["All nodes healthy"])
+        page.expect("#verdict .bad", ["1 problem"])
         assert page.eval("document.querySelectorAll('main img').length") == 0
 
         store(cluster, job(), odd, job(b"old/", age_s=99 * HOUR_S, enabled=False))
