@@ -34,3 +34,9 @@ def sign_in(page, cluster, *options, name="visitor", make_token=create_token):
 
 def expect_within(page, selector, text):
     soon(lambda: [text in shown or shown for shown in page.texts(selector)], [True], LIMIT_S)
+
+
+def local(path, data=b"new"):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(data)
+    return path
