@@ -9,6 +9,7 @@
 
 #include "common/base/log.h"
 #include "common/ring/layout_draft.h"
+#include "common/text/saved.h"
 #include "node/http/listener.h"
 #include "node/store/placement.h"
 #include "node/store/set_aside.h"
@@ -45,6 +46,15 @@ const char *enrollment_given_address(const struct options *opts, const struct co
         return opts->join;
     if (number >= 0)
         return cfg->layout->nodes[number].addr;
+    for (unsigned i = 0; i < cfg->layout->n_nodes; i++) {
+        const char *id = cfg->layout->nodes[i].id;
+
+        if (span_eq(saved_trim(span_str(id)), saved_trim(span_str(opts->id)))) {
+            err_set(err, number, "%s: the id \"%s\" differs from --id \"%s\" by whitespace",
+                    opts->config, id, opts->id);
+            return NULL;
+        }
+    }
     err_set(err, number, "%s: there is no node \"%s\"; a new node starts with --join HOST:PORT",
             opts->config, opts->id);
     return NULL;

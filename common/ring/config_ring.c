@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "common/base/json.h"
+#include "common/text/saved.h"
 
 /* Beyond this only the number of ids is sent, so that an answer to a stranger stays small. */
 #define IDS_LEN_MAX (64u << 10)
@@ -158,10 +159,17 @@ struct only {
     unsigned n;
 };
 
+/* Without a note, an id with a pasted blank would look like the right one. */
 static void only_add(struct only *o, const char *id)
 {
-    if (++o->n <= SHOWN_IDS_MAX)
-        buf_addf(&o->names, "%s%.40s", o->n == 1 ? "" : ", ", id);
+    const char *comma = o->n == 0 ? "" : ", ";
+
+    if (++o->n > SHOWN_IDS_MAX)
+        return;
+    if (saved_trim(span_str(id)).len < strlen(id))
+        buf_addf(&o->names, "%s\"%.40s\" (with whitespace)", comma, id);
+    else
+        buf_addf(&o->names, "%s%.40s", comma, id);
 }
 
 static void only_tell(struct only *o, struct buf *out, const char *lead, const char *where)

@@ -7,11 +7,13 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "common/base/token.h"
 #include "common/text/saved.h"
 
 #define TOKEN_LEN_MIN 32U
 #define TOKEN_LEN_MAX 256U
 #define FILE_LEN_MAX 4096U
+#define GENERATED_START "kvfs_"
 
 struct span token_next_line(struct span *text)
 {
@@ -54,6 +56,40 @@ bool token_file_is_valid(struct span text)
     return fits;
 }
 
+/* Base64 has '=' only at its end. A token of the user's own may have it anywhere. */
+static bool is_assignment(struct span line)
+{
+    struct span value = line, name = saved_trim(text_until(&value, '='));
+    size_t len = strlen("token");
+
+    return value.len >= TOKEN_LEN_MIN &&
+           ((name.len >= len && text_is(text_from(name, name.len - len), "token")) ||
+            span_has_prefix(value, span_str(GENERATED_START)));
+}
+
+static bool is_hex(struct span text)
+{
+    while (text.len > 0 && isxdigit(text.data[0]))
+        text = text_from(text, 1);
+    return text.len == 0;
+}
+
+/* True if the following lines complete a generated token, or 64 hex digits, that begins so. */
+static bool is_wrapped(struct span first, struct span following)
+{
+    size_t start = span_has_prefix(first, span_str(GENERATED_START)) ? strlen(GENERATED_START) : 0;
+    size_t n_digits = first.len - start, wanted = TOKEN_HASH_TEXT_SIZE - 1;
+    struct span piece = text_from(first, start);
+
+    if (n_digits >= wanted || (start == 0 && n_digits == wanted / 2)) /* that may be two tokens */
+        return false;
+    while (n_digits < wanted && following.len > 0 && is_hex(piece)) {
+        piece = saved_trim(token_next_line(&following));
+        n_digits += piece.len;
+    }
+    return n_digits == wanted && is_hex(piece);
+}
+
 /* Never quotes the token. start: of its line. */
 static int check_token(struct span token, const uint8_t *start, struct err *err)
 {
@@ -64,6 +100,8 @@ static int check_token(struct span token, const uint8_t *start, struct err *err)
         return err_set(err, -EINVAL, "these are S3 credentials; create a token without --s3");
     if (span_has_prefix(token, span_str("Bearer ")))
         return err_set(err, -EINVAL, "remove the word Bearer before the token");
+    if (is_assignment(token))
+        return err_set(err, -EINVAL, "remove the name and the = before the token");
     if (at < token.len && (c == '#' || c == '"' || c == '\''))
         return err_set(err, -EINVAL, "column %zu: %s are not allowed", column,
                        c == '#' ? "comments" : "quotes");
@@ -82,6 +120,7 @@ static int check_token(struct span token, const uint8_t *start, struct err *err)
 
 int token_file_parse(struct span text, struct buf *out, struct err *err)
 {
+    const struct span all = text;
     size_t len_before = out->len;
 
     if (saved_check_encoding(text, err) < 0)
@@ -96,6 +135,9 @@ int token_file_parse(struct span text, struct buf *out, struct err *err)
 
             if (token.len == 0)
                 continue;
+            if (is_wrapped(token, text_from(all, (size_t)(line.data - all.data) + line.len)))
+                return err_set(err, -EINVAL, "line %u: the token is wrapped; join its lines",
+                               number);
             if (check_token(token, line.data, err) < 0)
                 return err_wrap(err, -EINVAL, "line %u", number);
             buf_addf(out, "%.*s\n", (int)token.len, (const char *)token.data);

@@ -2,6 +2,7 @@
 import json
 import os
 import subprocess
+import textwrap
 
 import pytest
 
@@ -33,11 +34,33 @@ def test_a_refused_token_file_names_the_cause_and_the_place(cluster):
                         ("{}\n\n # old\n", "line 3: column 2: comments"),
                         ("{0} {0}", "column 70: a token cannot contain a space"),
                         ("{};", "column 70: a token cannot contain ';'"), ("{}\u200b", "not ASCII"),
-                        ("{:.20}", "has 20 characters"),
+                        ("{:.20}", "has 20 characters"), ("token={}", "line 1: remove the name and the ="),
+                        ("KVFS_TOKEN={}\n", "remove the name"), ("export KVFS_TOKEN='{}'", "remove the name"),
+                        ("ADMIN={}", "remove the name"), ("token = {}", "remove the name"),
                         ("AWS_ACCESS_KEY_ID=KV0123456789ABCDEF01\n", "S3 credentials")]:
         said = with_token(cluster, form, 1)
         assert "saved.token: " in said and cause in said and cluster.admin_token[5:15] not in said, said
     assert "UTF-16" in with_token(cluster, "{}\n", 1, "utf-16")
+
+
+def test_a_wrapped_token_is_called_so(cluster):
+    token, digits = cluster.admin_token, cluster.admin_token.removeprefix("kvfs_")
+    for text in (f"{token[:35]}\n{token[35:]}\n", f"{token[:60]}\r\n  {token[60:]}", f"{digits[:50]}\n{digits[50:]}",
+                 "\n".join(textwrap.wrap(token, 20))):
+        assert "saved.token: line 2: the token is wrapped" in with_token(cluster, "\n" + text, 1)
+    for own in f"{digits[:32]}\n{digits[32:]}", digits[:43] + "=", "a=" + digits:
+        assert with_token(cluster, "{}\n" + own, 0) == ""
+
+
+def test_an_id_with_a_pasted_blank_is_pointed_out(cluster):
+    node, = cluster.config["nodes"]
+    path = cluster.dir / "pasted.json"
+    path.write_text(json.dumps({**cluster.config, "nodes": [{**node, "id": node["id"] + " "}]}))
+    said = kvctl(None, "--config", path, "token", "list", code=1).stderr
+    assert b'node-1 only there, "node-1 " (with whitespace) only in pasted.json' in said
+    done = subprocess.run([KVNODE, "--config", path, "--id", node["id"], "--data", cluster.dir / "unused"],
+                          capture_output=True, timeout=60, check=False)
+    assert done.returncode != 0 and b'"node-1 " differs from --id "node-1" by whitespace' in done.stderr
 
 
 def test_a_node_and_kvctl_read_all_their_files_as_windows_saves_them(cluster):
