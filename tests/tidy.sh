@@ -69,7 +69,8 @@ claim "no folder of the product has more than 45 files" \
     "$(find common node fs ctl csi -type f -printf '%h\n' | sort | uniq -c | awk '$1 > 45 { print $2 ": " $1 }')"
 previous=$(sed -nE 's/^#define RELEASE_PREVIOUS RELEASE\(([0-9]+), ([0-9]+)\)$/\1.\2/p' common/proto/release.h)
 claim "each mark of code to delete is on one line, and reads \"Only for $previous.0:\"" \
-    "$(grep -rnIE 'Only for( [0-9]+\.|$)' common node fs ctl csi tests bench packaging | grep -vF "Only for $previous.0:")"
+    "$(grep -rnIE 'Only for$|[Oo]nly for [0-9]+\.[0-9]' common node fs ctl csi tests bench packaging |
+        grep -vF "Only for $previous.0:")"
 claim "no code asks for a release that every peer has" "$(grep -nE 'release_is_at_least.*RELEASE\(' $product |
     awk -F'RELEASE[(]' -v previous="$previous" '
         { split($2, wanted, /[,)]/); split(previous, least, ".") }

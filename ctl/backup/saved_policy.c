@@ -37,7 +37,7 @@ int saved_policy_read(struct cluster *c, struct read_args args, struct buf *out,
 
     args.key = TRASH_POLICY_KEY;
     rc = cluster_read(c, &args, NULL, &res);
-    if (rc == -EACCES) /* only for 0.11.0, which has no trash */
+    if (rc == -EACCES) /* Only for 0.11.0: it has no trash. */
         rc = 0;
     else if (rc < 0)
         *why = res.why;
