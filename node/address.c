@@ -7,6 +7,7 @@
 
 #include "common/base/log.h"
 #include "common/base/text.h"
+#include "common/host/loopback.h"
 #include "common/transport/transport.h"
 #include "node/http/authority.h"
 

@@ -10,6 +10,7 @@
 #include "common/base/hash.h"
 #include "common/base/minmax.h"
 #include "common/base/text.h"
+#include "common/proto/keypath.h"
 #include "common/proto/version.h"
 
 static const char *const kind_names[N_CLIENT_KINDS] = {
@@ -45,26 +46,14 @@ uint64_t label_write(enum client_kind kind, const char *mountpoint, char out[LAB
     return hash_xxh3(span_str(out)) | 1U;
 }
 
-/* Copies percent-encoded text to a string of this size, and cuts it. False: it is malformed. */
-static bool actor_decode_name(struct span text, char *out, size_t size)
+/* Copies percent-encoded text to a string of this size, and cuts it. A malformed one is empty. */
+static void decode_name(struct span text, char *out, size_t size)
 {
-    size_t len = 0;
+    struct buf name = {0};
 
-    for (size_t i = 0; i < text.len && len + 1 < size; i++) {
-        uint8_t byte = text.data[i];
-
-        if (byte == '%' &&
-            (text.len - i < 3 || !text_unhex(span_of(text.data + i + 1, 2), &byte, 1)))
-            byte = 0;
-        if (byte == 0) {
-            out[0] = '\0';
-            return false;
-        }
-        i += text.data[i] == '%' ? 2 : 0;
-        out[len++] = (char)byte;
-    }
-    out[len] = '\0';
-    return true;
+    (void)url_decode(&name, text, SIZE_MAX);
+    (void)snprintf(out, size, "%.*s", (int)name.len, name.len > 0 ? (const char *)name.data : "");
+    buf_fini(&name);
 }
 
 static uint32_t number_or_zero(struct span text)
@@ -81,11 +70,11 @@ void label_parse(struct span value, struct label *out)
         struct span text = text_until(&value, ' '), name = text_until(&text, '=');
 
         if (text_is(name, "version"))
-            (void)actor_decode_name(text, out->version, sizeof(out->version));
+            decode_name(text, out->version, sizeof(out->version));
         else if (text_is(name, "host"))
-            (void)actor_decode_name(text, out->host, sizeof(out->host));
+            decode_name(text, out->host, sizeof(out->host));
         else if (text_is(name, "mountpoint"))
-            (void)actor_decode_name(text, out->mountpoint, sizeof(out->mountpoint));
+            decode_name(text, out->mountpoint, sizeof(out->mountpoint));
         else if (text_is(name, "uid"))
             out->uid = number_or_zero(text);
         else if (text_is(name, "pid"))

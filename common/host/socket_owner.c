@@ -12,6 +12,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/host/loopback.h"
+
 #define LOOPBACK_INTERFACE 1U /* in every network namespace; finds sockets bound to it as well */
 
 struct socket_owners {
@@ -24,22 +26,6 @@ union address {
     struct sockaddr_in v4;
     struct sockaddr_in6 v6;
 };
-
-bool socket_address_is_loopback(const struct sockaddr *address)
-{
-    struct sockaddr_in6 v6;
-    struct sockaddr_in v4;
-
-    if (address->sa_family == AF_INET) {
-        memcpy(&v4, address, sizeof(v4));
-        return ntohl(v4.sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
-    }
-    if (address->sa_family != AF_INET6)
-        return false;
-    memcpy(&v6, address, sizeof(v6));
-    return IN6_IS_ADDR_LOOPBACK(&v6.sin6_addr) ||
-           (IN6_IS_ADDR_V4MAPPED(&v6.sin6_addr) && v6.sin6_addr.s6_addr[12] == IN_LOOPBACKNET);
-}
 
 static void put_address(const union address *a, void *host, __be16 *port)
 {

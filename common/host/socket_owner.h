@@ -10,8 +10,6 @@
 struct sockaddr;
 struct socket_owners;
 
-bool socket_address_is_loopback(const struct sockaddr *address);
-
 /*
  * 0; -ENOSYS if this kernel or sandbox does not name the owners of sockets; or another -errno if
  * that could not be tried.

@@ -7,16 +7,9 @@
 #include <string.h>
 
 #include "common/base/quantity.h"
+#include "common/status/status_json.h"
 
 #define LOG_HINT "(journalctl -u 'kvfs-offsite-*' on its machine)"
-
-/* Returns "" for a field that is absent, or hidden from this token. */
-static const char *text(const json_t *job, const char *name)
-{
-    const char *value = json_string_value(json_object_get(job, name));
-
-    return value != NULL ? value : "";
-}
 
 static bool flag(const json_t *job, const char *name)
 {
@@ -25,18 +18,18 @@ static bool flag(const json_t *job, const char *name)
 
 static bool has_state(const json_t *job, const char *state)
 {
-    return strcmp(text(job, "state"), state) == 0;
+    return strcmp(text_at(job, "state"), state) == 0;
 }
 
 static const char *prefix_of(const json_t *job)
 {
-    return text(job, json_object_get(job, "prefix") != NULL ? "prefix" : "prefix_base64");
+    return text_at(job, json_object_get(job, "prefix") != NULL ? "prefix" : "prefix_base64");
 }
 
 /* "the cluster to /srv/restic" */
 static struct err describe_job(const json_t *job)
 {
-    const char *repository = text(job, "repository");
+    const char *repository = text_at(job, "repository");
     struct err phrase = {"the cluster"};
 
     if (prefix_of(job)[0] != '\0')
@@ -56,8 +49,8 @@ static struct err describe_last_good(const json_t *job)
 
     if (age != NULL)
         err_set(&phrase, 0, "%s old", diagnosis_duration(json_number_value(age)).text);
-    else if (text(job, "last_good_at")[0] != '\0')
-        err_set(&phrase, 0, "dated in the future, %s", text(job, "last_good_at"));
+    else if (text_at(job, "last_good_at")[0] != '\0')
+        err_set(&phrase, 0, "dated in the future, %s", text_at(job, "last_good_at"));
     if (bytes != NULL)
         err_set(&phrase, 0, "%s (%lld key%s, %s)", phrase.msg, n_keys, n_keys == 1 ? "" : "s",
                 quantity_size((uint64_t)json_integer_value(bytes)).text);
@@ -70,7 +63,7 @@ static struct problem problem_of(const json_t *job)
                        "run'. If it is obsolete, run 'kvctl offsite disable'.";
     struct err verdict = {"has never completed"};
     struct problem p = {.kind = "backup_never"};
-    const char *failure = text(job, "failure");
+    const char *failure = text_at(job, "failure");
 
     if (has_state(job, "failed")) {
         p.kind = "backup_failed";
@@ -123,7 +116,7 @@ void backup_jobs_diagnose_table(const struct backup_table *t, struct backup_view
 
 struct backup_summary backup_job_summary(const json_t *job)
 {
-    const char *host = text(job, "running_on");
+    const char *host = text_at(job, "running_on");
     struct backup_summary s;
 
     (void)snprintf(

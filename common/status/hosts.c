@@ -1,29 +1,17 @@
 /* hosts.c - compares the hosts within each replica set. */
 #include "common/status/hosts.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <netdb.h>
-#include <strings.h>
 #include <unistd.h>
 
+#include "common/host/loopback.h"
 #include "common/ring/address.h"
-
-static bool is_loopback(const char *host)
-{
-    struct in6_addr v6;
-    struct in_addr v4;
-
-    if (inet_pton(AF_INET, host, &v4) == 1)
-        return ntohl(v4.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
-    if (inet_pton(AF_INET6, host, &v6) == 1)
-        return IN6_IS_ADDR_LOOPBACK(&v6);
-    return strcasecmp(host, "localhost") == 0;
-}
 
 bool hosts_are_same(const char *a, const char *b)
 {
-    return address_hash(a, 0) == address_hash(b, 0) || (is_loopback(a) && is_loopback(b));
+    return address_hash(a, 0) == address_hash(b, 0) ||
+           (host_is_loopback(span_str(a)) && host_is_loopback(span_str(b)));
 }
 
 /* True if the host resolves, and none of its addresses belongs to this machine. */
@@ -49,7 +37,7 @@ static bool is_remote(const char *host)
 const struct member *hosts_find_unreachable(const struct layout *l, unsigned node)
 {
     for (unsigned i = 0; i < l->n_nodes; i++)
-        if (layout_is_member(l, i) && is_loopback(l->nodes[i].host))
+        if (layout_is_member(l, i) && host_is_loopback(span_str(l->nodes[i].host)))
             return is_remote(l->nodes[node].host) ? &l->nodes[i] : NULL;
     return NULL;
 }

@@ -11,17 +11,11 @@
 #include "common/base/base64.h"
 #include "common/base/minmax.h"
 #include "common/proto/release.h"
+#include "common/status/status_json.h"
 #include "common/transport/transport.h"
 
 #define UIDS_SHOWN 8U
 #define TASKS_MAX 256u
-
-static const char *text(const json_t *object, const char *name)
-{
-    const char *value = json_string_value(json_object_get(object, name));
-
-    return value != NULL ? value : "";
-}
 
 static uint64_t number(const json_t *object, const char *name)
 {
@@ -37,7 +31,7 @@ static time_t moment(const json_t *object, const char *name)
 {
     struct tm tm = {0};
 
-    return strptime(text(object, name), "%Y-%m-%dT%H:%M:%S", &tm) != NULL ? timegm(&tm) : 0;
+    return strptime(text_at(object, name), "%Y-%m-%dT%H:%M:%S", &tm) != NULL ? timegm(&tm) : 0;
 }
 
 static void read_tasks(const json_t *tasks, struct node_report *r)
@@ -49,11 +43,11 @@ static void read_tasks(const json_t *tasks, struct node_report *r)
         const json_t *task = json_array_get(tasks, r->n_tasks);
         struct task_report *t = &r->tasks[r->n_tasks];
 
-        (void)snprintf(t->name, sizeof(t->name), "%s", text(task, "name"));
-        (void)snprintf(t->state, sizeof(t->state), "%s", text(task, "state"));
-        (void)snprintf(t->unit, sizeof(t->unit), "%s", text(task, "unit"));
-        (void)snprintf(t->error_at, sizeof(t->error_at), "%s", text(task, "last_error_at"));
-        err_set(&t->error, 0, "%s", text(task, "last_error"));
+        (void)snprintf(t->name, sizeof(t->name), "%s", text_at(task, "name"));
+        (void)snprintf(t->state, sizeof(t->state), "%s", text_at(task, "state"));
+        (void)snprintf(t->unit, sizeof(t->unit), "%s", text_at(task, "unit"));
+        (void)snprintf(t->error_at, sizeof(t->error_at), "%s", text_at(task, "last_error_at"));
+        err_set(&t->error, 0, "%s", text_at(task, "last_error"));
         t->done = number(task, "done");
         t->step_s = number(task, "step_s");
         t->unfinished_s = number(task, "unfinished_s");
@@ -66,7 +60,7 @@ static void read_quotas(const json_t *quotas, struct node_report *r)
 {
     for (size_t i = 0; i < json_array_size(quotas); i++) {
         const json_t *q = json_array_get(quotas, i);
-        const char *plain = text(q, "prefix"), *coded = text(q, "prefix_base64");
+        const char *plain = text_at(q, "prefix"), *coded = text_at(q, "prefix_base64");
         double percent = json_number_value(json_object_get(q, "percent"));
         struct buf prefix = {0};
 
@@ -86,7 +80,7 @@ static void read_trash(const json_t *trash, struct trash_report *t)
 
     t->is_supported = trash != NULL;
     for (enum trash_mode mode = TRASH_ON; mode <= TRASH_OFF; mode++)
-        if (strcmp(text(trash, "state"), trash_mode_name(mode)) == 0)
+        if (strcmp(text_at(trash, "state"), trash_mode_name(mode)) == 0)
             t->mode = mode;
     t->serial = number(trash, "serial");
     t->keep_s = number(trash, "keep_s");
@@ -94,14 +88,14 @@ static void read_trash(const json_t *trash, struct trash_report *t)
     t->n_entries = number(trash, "entries");
     t->held_bytes = number(trash, "held_bytes");
     t->omits_contents = flag(trash, "omits_contents");
-    (void)snprintf(t->shortage, sizeof(t->shortage), "%s", text(trash, "shortage"));
+    (void)snprintf(t->shortage, sizeof(t->shortage), "%s", text_at(trash, "shortage"));
     t->shortened_us = number(trash, "shortened_us");
     for (size_t i = 0; i < json_array_size(excluded); i++) {
         const json_t *item = json_array_get(excluded, i);
         struct buf prefix = {0};
 
-        buf_add_str(&prefix, text(item, "prefix"));
-        if (base64_decode(&prefix, span_str(text(item, "prefix_base64"))) == 0)
+        buf_add_str(&prefix, text_at(item, "prefix"));
+        if (base64_decode(&prefix, span_str(text_at(item, "prefix_base64"))) == 0)
             buf_bytes32(&t->excluded, buf_span(&prefix));
         buf_fini(&prefix);
     }
@@ -113,12 +107,12 @@ static struct parity_report read_parity(const json_t *parity)
         .fitness = parity == NULL        ? PARITY_UNSUPPORTED
                    : flag(parity, "fit") ? PARITY_FIT
                                          : PARITY_UNFIT,
-        .setting = {(uint32_t)number(parity, "serial"), strcmp(text(parity, "state"), "on") == 0,
+        .setting = {(uint32_t)number(parity, "serial"), strcmp(text_at(parity, "state"), "on") == 0,
                     (uint32_t)number(parity, "after_s")},
         .shard_bytes = number(parity, "shard_bytes"),
         .saved_bytes = number(parity, "saved_bytes"),
         .retired_bytes = number(parity, "retired_bytes"),
-        .members = strtoull(text(parity, "members"), NULL, 16),
+        .members = strtoull(text_at(parity, "members"), NULL, 16),
         .is_unchecked = json_is_false(json_object_get(parity, "checked")),
         .is_held_up = flag(parity, "held_up"),
     };
@@ -159,8 +153,8 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     const json_t *snapshots = json_object_get(status, "snapshots");
     bool has_count = json_object_get(status, "live_keys") != NULL;
 
-    snprintf(r->version, sizeof(r->version), "%s", text(status, "version"));
-    snprintf(r->store, sizeof(r->store), "%s", text(self, "store"));
+    snprintf(r->version, sizeof(r->version), "%s", text_at(status, "version"));
+    snprintf(r->store, sizeof(r->store), "%s", text_at(self, "store"));
     r->keys = has_count ? number(status, "live_keys") : number(self, "keys");
     r->bytes = number(self, "bytes");
     r->compresses = flag(self, "compresses");
@@ -173,7 +167,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     r->damaged = number(repair, "damaged");
     r->missing = number(repair, "missing");
     r->unreadable = number(repair, "unreadable");
-    err_set(&r->unreadable_keys, 0, "%s", text(repair, "unreadable_keys"));
+    err_set(&r->unreadable_keys, 0, "%s", text_at(repair, "unreadable_keys"));
     r->disk_full = flag(repair, "disk_full");
     read_scrub(json_object_get(repair, "scrub"), r);
     r->n_snapshots = number(snapshots, "count");
@@ -185,8 +179,8 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
     read_quotas(json_object_get(status, "quotas"), r);
     r->certificate_expires = moment(status, "certificate_expires");
     snprintf(r->certificate_renewal, sizeof(r->certificate_renewal), "%s",
-             text(status, "certificate_renewal"));
-    err_set(&r->obstacle, 0, "%s", text(repair, "move_waits_for"));
+             text_at(status, "certificate_renewal"));
+    err_set(&r->obstacle, 0, "%s", text_at(repair, "move_waits_for"));
     r->clock_skew_s = json_number_value(json_object_get(status, "clock_skew_s"));
     r->exposed = flag(status, "exposed");
     r->is_private = json_object_get(status, "refused_uids") != NULL;
@@ -198,7 +192,7 @@ static void read_details(const json_t *status, const json_t *self, struct node_r
 /* Returns the state of a node, by its entry in anybody's `nodes`. */
 static enum health_state read_state(const json_t *node, struct err *why)
 {
-    const char *error = text(node, "last_error");
+    const char *error = text_at(node, "last_error");
 
     if (!flag(node, "alive"))
         return err_set(why, STATE_UNHEALTHY, "%s", error[0] != '\0' ? error : "no response yet");
@@ -215,16 +209,6 @@ static struct downtime read_downtime(const json_t *node)
         return (struct downtime){flag(node, "alive") ? DOWNTIME_NONE : DOWNTIME_UNKNOWN, 0};
     return (struct downtime){flag(node, "down_at_least") ? DOWNTIME_AT_LEAST : DOWNTIME_EXACT,
                              number(node, "down_s")};
-}
-
-static const json_t *find_node(const json_t *status, const char *id)
-{
-    const json_t *nodes = json_object_get(status, "nodes");
-
-    for (size_t i = 0; i < json_array_size(nodes); i++)
-        if (strcmp(text(json_array_get(nodes, i), "id"), id) == 0)
-            return json_array_get(nodes, i);
-    return NULL;
 }
 
 static void read_phase(const json_t *self, struct node_report *r)
@@ -256,22 +240,22 @@ static uint64_t *read_groups(const json_t *list)
 /* is_current: the node's digests are of the survey's layout. */
 static void read_copies(const json_t *copies, bool is_current, struct copies_report *c)
 {
-    const char *state = text(copies, "state");
+    const char *state = text_at(copies, "state");
 
     c->state = strcmp(state, "complete") == 0  ? COMPARED_COMPLETE
                : strcmp(state, "missing") == 0 ? COMPARED_MISSING
                : strcmp(state, "failing") == 0 ? COMPARED_FAILING
                                                : COMPARED_NOT_YET;
     c->has_digest = is_current && json_object_get(copies, "digest") != NULL;
-    c->digest = strtoull(text(copies, "digest"), NULL, 16);
-    c->difference = strtoull(text(copies, "difference"), NULL, 16);
+    c->digest = strtoull(text_at(copies, "digest"), NULL, 16);
+    c->difference = strtoull(text_at(copies, "difference"), NULL, 16);
     c->groups = read_groups(json_object_get(copies, "groups"));
 }
 
 static enum health_state read_waiting(const json_t *status, const char *addr, struct node_report *r)
 {
-    if (strcmp(text(status, "addr"), addr) != 0)
-        return err_set(&r->why, STATE_MISCONFIGURED, "it has --join %s", text(status, "addr"));
+    if (strcmp(text_at(status, "addr"), addr) != 0)
+        return err_set(&r->why, STATE_MISCONFIGURED, "it has --join %s", text_at(status, "addr"));
     r->waiting = true;
     read_details(status, status, r);
     return err_set(&r->why, STATE_RECOVERING, "it has not yet received the ring that includes it");
@@ -279,7 +263,7 @@ static enum health_state read_waiting(const json_t *status, const char *addr, st
 
 static void read_recovery(const json_t *repair, struct node_report *r)
 {
-    const char *waits_for = text(repair, "waits_for");
+    const char *waits_for = text_at(repair, "waits_for");
 
     err_set(&r->why, 0, "%" PRIu64 " of %" PRIu64 " keys copied", number(repair, "keys_recovered"),
             number(repair, "keys_found"));
@@ -292,28 +276,28 @@ static enum health_state read_status(const struct survey *s, unsigned node,
                                      struct report_reader reader, const json_t *status)
 {
     const struct layout *l = s->layout;
-    const json_t *self = find_node(status, l->nodes[node].id);
+    const json_t *self = status_find_node(status, l->nodes[node].id);
     const json_t *repair = json_object_get(status, "repair");
-    const char *ring = text(json_object_get(status, "ring"), "fingerprint");
+    const char *ring = text_at(json_object_get(status, "ring"), "fingerprint");
     struct node_report *r = &s->reports[node];
     enum health_state state;
 
     if (json_object_get(status, "node") == NULL)
         return err_set(&r->why, STATE_MISCONFIGURED, "the server at this address is not a kvnode");
-    if (release_is_too_old(release_of_version(text(status, "version"))))
+    if (release_is_too_old(release_of_version(text_at(status, "version"))))
         return err_set(&r->why, STATE_DOWN, "%s", transport_strerror(-EPROTONOSUPPORT));
-    r->cluster = strtoull(text(status, "cluster_id"), NULL, 16);
+    r->cluster = strtoull(text_at(status, "cluster_id"), NULL, 16);
     r->epoch = number(status, "epoch");
     r->installed_epoch = number(status, "installed_epoch");
-    if (strcmp(text(status, "node"), l->nodes[node].id) != 0)
-        return err_set(&r->why, STATE_MISCONFIGURED, "%s responds there", text(status, "node"));
-    if (strcmp(text(status, "state"), "waiting") == 0)
+    if (strcmp(text_at(status, "node"), l->nodes[node].id) != 0)
+        return err_set(&r->why, STATE_MISCONFIGURED, "%s responds there", text_at(status, "node"));
+    if (strcmp(text_at(status, "state"), "waiting") == 0)
         return read_waiting(status, l->nodes[node].addr, r);
-    r->displaced = strcmp(text(status, "state"), "displaced") == 0;
+    r->displaced = strcmp(text_at(status, "state"), "displaced") == 0;
     if (r->displaced && !reader.accepts_displaced)
         return err_set(&r->why, STATE_MISCONFIGURED,
                        "displaced: its data has other addresses than its cluster.json");
-    if (self == NULL || strcmp(text(status, "state"), "removed") == 0)
+    if (self == NULL || strcmp(text_at(status, "state"), "removed") == 0)
         return err_set(&r->why, STATE_MISCONFIGURED, "its data belongs to a removed node");
     if (r->epoch == l->epoch && strtoull(ring, NULL, 16) != ring_fingerprint(l->ring))
         return err_set(&r->why, STATE_MISCONFIGURED, "its ring is not that of %s",
@@ -322,7 +306,7 @@ static enum health_state read_status(const struct survey *s, unsigned node,
     if (r->epoch == l->epoch)
         read_phase(self, r);
     for (unsigned i = 0; i < l->n_nodes; i++) {
-        const json_t *peer = find_node(status, l->nodes[i].id);
+        const json_t *peer = status_find_node(status, l->nodes[i].id);
 
         (void)read_state(peer, &r->peer_errors[i]);
         r->downtimes[i] = read_downtime(peer);

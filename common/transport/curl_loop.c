@@ -14,6 +14,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "common/host/loopback.h"
+
 /* A deep queue on a slow link delays each round trip. Calls turn to other nodes much earlier. */
 #define CONNECT_TIMEOUT_MS 3000L
 #define TLS_CONNECT_TIMEOUT_MS 5000L /* it includes the handshake */

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "common/base/clock.h"
+#include "common/status/status_json.h"
 #include "common/transport/http_request.h"
 #include "common/transport/transport_http.h"
 #include "ctl/deploy/paths.h"
@@ -77,32 +78,16 @@ int node_check_is_member(const struct bundle *b, struct err *err)
 
 /* --- the status ------------------------------------------------------------------------------- */
 
-static const char *text(const json_t *object, const char *name)
-{
-    const char *value = json_string_value(json_object_get(object, name));
-
-    return value != NULL ? value : "";
-}
-
-static const json_t *find_node(const json_t *status, const char *id)
-{
-    const json_t *nodes = json_object_get(status, "nodes");
-
-    for (size_t i = 0; i < json_array_size(nodes); i++)
-        if (strcmp(text(json_array_get(nodes, i), "id"), id) == 0)
-            return json_array_get(nodes, i);
-    return NULL;
-}
-
 /* Until the ring first changes, a node has the ring and addresses of the file at its start. */
 static bool runs_other_file(const struct config *cfg, const json_t *status)
 {
-    const char *ring = text(json_object_get(status, "ring"), "fingerprint");
+    const char *ring = text_at(json_object_get(status, "ring"), "fingerprint");
 
     if (json_integer_value(json_object_get(status, "epoch")) > 0)
         return false;
     for (unsigned i = 0; i < cfg->n_nodes; i++)
-        if (strcasecmp(text(find_node(status, cfg->nodes[i].id), "addr"), cfg->nodes[i].addr) != 0)
+        if (strcasecmp(text_at(status_find_node(status, cfg->nodes[i].id), "addr"),
+                       cfg->nodes[i].addr) != 0)
             return true;
     return strtoull(ring, NULL, 16) != ring_fingerprint(cfg->ring);
 }
@@ -110,15 +95,15 @@ static bool runs_other_file(const struct config *cfg, const json_t *status)
 static enum outcome check_status(const struct bundle *b, const char *unit, const json_t *status,
                                  struct err *err)
 {
-    const json_t *self = find_node(status, b->name);
-    const char *state = text(status, "state");
-    uint64_t cluster = strtoull(text(self, "cluster_id"), NULL, 16), wanted = b->cfg->cluster_id;
+    const json_t *self = status_find_node(status, b->name);
+    const char *state = text_at(status, "state");
+    uint64_t cluster = strtoull(text_at(self, "cluster_id"), NULL, 16), wanted = b->cfg->cluster_id;
     bool has_other_ring = json_is_false(json_object_get(self, "ring_agrees"));
     bool is_founding = wanted == 0 && json_is_true(json_object_get(self, "recovering"));
 
-    if (strcmp(text(status, "node"), b->name) != 0)
+    if (strcmp(text_at(status, "node"), b->name) != 0)
         return err_set(err, OUTCOME_BROKEN, "%s responds at %s. Give each node its own address",
-                       text(status, "node"), b->addr);
+                       text_at(status, "node"), b->addr);
     if (strcmp(state, "waiting") == 0)
         return OUTCOME_WORKS;
     if (strcmp(state, "displaced") == 0)
@@ -144,7 +129,7 @@ static enum outcome check_status(const struct bundle *b, const char *unit, const
             "it still has the ring or addresses of an earlier cluster.json. " RESTART_ADVICE, unit);
     if (json_is_false(json_object_get(self, "alive")))
         return err_set(err, OUTCOME_UNCONFIRMED, "it is unhealthy: %s. See 'journalctl -u %s'",
-                       text(self, "last_error"), unit);
+                       text_at(self, "last_error"), unit);
     return OUTCOME_WORKS;
 }
 

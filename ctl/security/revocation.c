@@ -6,34 +6,33 @@
 #include "ctl/security/revocation.h"
 
 #include <poll.h>
-#include <pthread.h>
 #include <stdlib.h>
 
 #include "common/base/clock.h"
 #include "common/base/limits.h"
 #include "common/cluster/token_table.h"
+#include "ctl/base/parallel.h"
 
 #define UNKNOWN_TOKEN "Authorization: " TOKEN_CONFIRM_BEARER
 #define RETRY_US 100000U
 
 struct question {
     const struct ctl *ctl;
-    const char *addr;
+    const struct layout *layout;
     uint64_t deadline_us;
-    struct confirmation *result;
-    pthread_t thread;
-    bool has_thread;
+    struct confirmation *results; /* by node */
 };
 
-static void ask_once(const struct question *q, uint32_t timeout_ms)
+static void ask_once(const struct question *q, unsigned node, uint32_t timeout_ms)
 {
     const struct http_request request = {"GET", "/token?" TOKEN_CONFIRM_QUERY,
                                          .timeout_ms = timeout_ms, .authorization = UNKNOWN_TOKEN};
-    struct confirmation *c = q->result;
+    const char *addr = ctl_address(q->ctl, q->layout, node);
+    struct confirmation *c = &q->results[node];
     struct buf body = {0};
     /* A later request may time out only because little time was left. */
     int status =
-        http_request(q->addr, q->ctl->credentials, &request, &body, c->err == 0 ? &c->why : NULL);
+        http_request(addr, q->ctl->credentials, &request, &body, c->err == 0 ? &c->why : NULL);
 
     if (status < 0)
         c->err = status;
@@ -44,38 +43,24 @@ static void ask_once(const struct question *q, uint32_t timeout_ms)
     buf_fini(&body);
 }
 
-static void *ask(void *arg)
+static void ask(void *question, unsigned node)
 {
-    const struct question *q = arg;
+    const struct question *q = question;
     uint64_t now_us;
 
-    ask_once(q, TIMEOUT_DEFAULT_MS);
-    while (q->result->err < 0 && (now_us = clock_awake_us() + RETRY_US) < q->deadline_us) {
+    ask_once(q, node, TIMEOUT_DEFAULT_MS);
+    while (q->results[node].err < 0 && (now_us = clock_awake_us() + RETRY_US) < q->deadline_us) {
         (void)poll(NULL, 0, RETRY_US / 1000);
-        ask_once(q, (uint32_t)((q->deadline_us - now_us) / 1000 + 1));
+        ask_once(q, node, (uint32_t)((q->deadline_us - now_us) / 1000 + 1));
     }
-    return NULL;
 }
 
 struct confirmation *revocation_confirm(const struct ctl *ctl, const struct layout *l)
 {
-    uint64_t deadline_us = clock_awake_us() + TIMEOUT_DEFAULT_MS * UINT64_C(1000);
-    struct question *questions = calloc(l->n_nodes, sizeof(*questions));
-    struct confirmation *results = questions != NULL ? calloc(l->n_nodes, sizeof(*results)) : NULL;
+    struct question q = {ctl, l, clock_awake_us() + TIMEOUT_DEFAULT_MS * UINT64_C(1000),
+                         calloc(l->n_nodes, sizeof(*q.results))};
 
-    for (unsigned i = 0; results != NULL && i < l->n_nodes; i++) {
-        struct question *q = &questions[i];
-
-        if (!layout_is_member(l, i))
-            continue;
-        *q = (struct question){ctl, ctl_address(ctl, l, i), deadline_us, .result = &results[i]};
-        q->has_thread = pthread_create(&q->thread, NULL, ask, q) == 0;
-        if (!q->has_thread)
-            ask(q);
-    }
-    for (unsigned i = 0; results != NULL && i < l->n_nodes; i++)
-        if (questions[i].has_thread)
-            pthread_join(questions[i].thread, NULL);
-    free(questions);
-    return results;
+    if (q.results != NULL)
+        parallel_ask_members(l, ask, &q);
+    return q.results;
 }

@@ -1,12 +1,9 @@
 /* authority.c - splits and compares host names. */
 #include "node/http/authority.h"
 
-#include <arpa/inet.h>
 #include <ctype.h>
 #include <string.h>
 #include <strings.h>
-
-#include "common/host/socket_owner.h"
 
 struct span host_name(struct span authority)
 {
@@ -32,24 +29,4 @@ bool host_is_named_in(struct span name, const char *authority)
 {
     return authority != NULL && name.len > 0 && host_name(span_str(authority)).len == name.len &&
            strncasecmp((const char *)name.data, authority, name.len) == 0;
-}
-
-bool host_is_loopback(struct span name)
-{
-    bool has_brackets = name.len > 2 && name.data[0] == '[' && name.data[name.len - 1] == ']';
-    struct span address = has_brackets ? span_of(name.data + 1, name.len - 2) : name;
-    struct sockaddr_in6 v6 = {.sin6_family = AF_INET6};
-    struct sockaddr_in v4 = {.sin_family = AF_INET};
-    char text[INET6_ADDRSTRLEN] = "";
-
-    if (host_is_named_in(name, "localhost") || host_below(name, span_str("localhost")).len > 0)
-        return true;
-    if (address.len == 0 || address.len >= sizeof(text))
-        return false;
-    memcpy(text, address.data, address.len);
-    if (has_brackets)
-        return inet_pton(AF_INET6, text, &v6.sin6_addr) == 1 &&
-               socket_address_is_loopback((const struct sockaddr *)&v6);
-    return inet_pton(AF_INET, text, &v4.sin_addr) == 1 &&
-           socket_address_is_loopback((const struct sockaddr *)&v4);
 }

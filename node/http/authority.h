@@ -4,15 +4,11 @@
 
 #include "common/base/buf.h"
 
-struct sockaddr;
-
 /* Returns the name in "NAME[.][:PORT]". Each result is a part of the first argument. */
 struct span host_name(struct span authority);
 /* Returns the LABELS in "LABELS.DOMAIN"; empty if the name is not below the domain. */
 struct span host_below(struct span name, struct span domain);
 /* True if `name` is the host_name() of the authority. That may be NULL. */
 bool host_is_named_in(struct span name, const char *authority);
-/* True for "localhost", a name below it, and a loopback address; IPv6 has brackets. */
-bool host_is_loopback(struct span name);
 
 #endif

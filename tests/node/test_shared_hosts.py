@@ -1,12 +1,11 @@
 """test_shared_hosts.py - kvctl keeps a key's replicas on different hosts, or warns."""
 import json
-import socket
 
 import pytest
 
 from clusters.elastic import join
 from kvctl import kvctl, run
-from kvtest import Cluster, unavailable
+from kvtest import Cluster
 
 WARNING = b"several replicas on the same host"
 
@@ -16,6 +15,7 @@ WARNING = b"several replicas on the same host"
     ("a:1 a:2,zone=rack b:1 c:1", "rack rack - -", False),
     ("a:1 a:2 a:3 a:4", "- - - -", False),
     ("localhost:1 localhost:2 127.0.0.2:1 [::1]:3", "- - - -", False),
+    ("localhost:1 x.localhost:2 127.0.0.1:3 [::ffff:127.0.0.2]:4", "- - - -", False),
     ("a:1 a:2 b:1 b:2", "a a b b", True),
     ("a:1,zone=x a:2,zone=y b:1 c:1", "x y - -", True),
 ])
@@ -28,11 +28,7 @@ def test_init_gives_the_nodes_of_a_host_one_zone(tmp_path, nodes, zones, warns):
 
 def test_node_add_and_status_warn_until_the_host_is_a_zone(make_cluster):
     # kvctl does not resolve names, so it takes these spellings of loopback addresses for other hosts.
-    hosts = {2: "[::ffff:127.0.0.2]", 3: "[::ffff:127.0.0.3]"}
-    try:
-        socket.socket(socket.AF_INET6).close()
-    except OSError:
-        unavailable("IPv6")
+    hosts = {2: "0x7f000002", 3: "0x7f000003"}
 
     class Spread(Cluster):
         def host(self, i):
