@@ -23,6 +23,7 @@
 #include "node/s3/core/walk.h"
 #include "node/s3/ops/operations.h"
 #include "node/s3/post.h"
+#include "node/s3/probe.h"
 
 #define N_WORKERS 4u
 
@@ -72,6 +73,10 @@ static struct s3_request *request_new(struct s3 *s3, struct exchange *x)
     }
     if (code == S3_OK)
         return rq;
+    if (code == S3_ACCESS_DENIED && probe_is_possible(rq)) { /* the gate is not for probes */
+        probe_reply(rq);
+        return NULL;
+    }
     s3_error_response(&r, code, why.msg);
     exchange_reply(x, &r);
     return NULL;
@@ -213,6 +218,14 @@ static void authenticate(struct s3_request *rq)
         prepare(rq);
 }
 
+static void probe_unless_found(struct s3_request *rq)
+{
+    if (probe_has_found_data(rq))
+        authenticate(rq);
+    else
+        probe_reply(rq);
+}
+
 /* --- the server's callbacks ------------------------------------------------------------------- */
 
 static void on_begin(void *ctx, struct exchange *x)
@@ -226,8 +239,12 @@ static void on_begin(void *ctx, struct exchange *x)
         rq->resume(rq);
     else if (origin_matters(rq))
         defer(rq, origin_check, authenticate);
-    else
+    else if (!probe_is_possible(rq))
         authenticate(rq);
+    else if (probe_may_mean_data(rq))
+        defer(rq, probe_look_for_data, probe_unless_found);
+    else
+        probe_reply(rq);
 }
 
 static void count(void *ctx, struct exchange *x, uint64_t n_sent)
