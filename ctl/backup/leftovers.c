@@ -27,8 +27,9 @@ enum name_flags { NAME_IN_BACKUP = 1, NAME_COVERED = 2, NAME_SPARED = 4 };
 
 /* One leftovers_finish(). */
 struct sweep {
-    const struct leftovers *leftovers;
+    struct leftovers *leftovers;
     struct load *load;
+    int (*on_leftover)(struct sweep *s, const struct entry *e);
     bool deletes;
 };
 
@@ -138,8 +139,19 @@ static bool is_leftover(const struct sweep *s, const struct entry *e)
            !expiry_is_due(e->expires_ns, cluster_now(s->load->cluster));
 }
 
+static int keep_directories_if_excluded(struct sweep *s, const struct entry *e)
+{
+    int rc = load_is_excluded(s->load, e->key);
+
+    return rc == 1 ? leftovers_note(s->leftovers, key_parent(e->key)) : rc;
+}
+
 static int handle_leftover(struct sweep *s, const struct entry *e)
 {
+    int rc = load_is_excluded(s->load, e->key);
+
+    if (rc != 0)
+        return rc < 0 ? rc : 0;
     if (!s->deletes) {
         leave(s, e->key, "and stays");
     } else if (e->flags & ENTRY_DAMAGED) {
@@ -192,7 +204,7 @@ static int sweep_prefix(struct sweep *s, struct span prefix)
         rc = list_page(s, prefix, PAGE_LEN, &page);
         entries = cursor_of(buf_span(&page.entries));
         while (rc == 0 && (rc = check_stop(s)) == 0 && entry_next(&entries, &e) == 1)
-            rc = is_leftover(s, &e) ? handle_leftover(s, &e) : 0;
+            rc = is_leftover(s, &e) ? s->on_leftover(s, &e) : 0;
     } while (rc == 0 && page.more);
     list_result_fini(&page);
     return rc;
@@ -211,7 +223,7 @@ static int sweep_key(struct sweep *s, struct span key)
         rc = 0;
     } else if (rc == 0 && entry_next(&entries, &e) == 1 && span_eq(e.key, key) &&
                is_leftover(s, &e)) {
-        rc = handle_leftover(s, &e);
+        rc = s->on_leftover(s, &e);
     }
     list_result_fini(&page);
     return rc;
@@ -254,7 +266,19 @@ static int sweep_range(struct sweep *s, struct key_selection range)
         if (!is_below_covered(s->leftovers, covered)) /* a directory may follow its entries */
             rc = sweep_covered(s, covered, range);
     }
-    return tree_writer_finish(s->load->writer, rc);
+    return rc;
+}
+
+/* A directory is listed before its keys, so an earlier pass must show whether it is to stay. */
+static int sweep(struct sweep *s, struct key_selection range)
+{
+    int rc = 0;
+
+    s->on_leftover = keep_directories_if_excluded;
+    if (s->load->is_excluded != NULL)
+        rc = sweep_range(s, range);
+    s->on_leftover = handle_leftover;
+    return tree_writer_finish(s->load->writer, rc < 0 ? rc : sweep_range(s, range));
 }
 
 static void print_total(const struct load *load, bool is_whole)
@@ -277,7 +301,7 @@ int leftovers_finish(struct leftovers *l, struct key_selection range, bool is_wh
     is_whole &= load->n_damaged + load->n_missing + load->n_reserved + load->n_broken_links == 0;
     is_whole &= load->n_refused == 0;
     s.deletes = load->deletes && is_whole;
-    rc = sweep_range(&s, range);
+    rc = sweep(&s, range);
     if (rc == 0)
         rc = placement_withdraw(load);
     if (rc < 0 && s.deletes && load->mode == LOAD_STORE)

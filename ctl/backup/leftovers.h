@@ -48,7 +48,8 @@ int leftovers_spare(struct leftovers *l, struct span key);
  * Lists the keys that are both covered and in `range`, and names or deletes those that were not
  * noted or spared; load_report() prints the counts. Call it once, and only if the restore has
  * succeeded. It does nothing if no key was noted. It deletes only if the backup `is_whole`, and
- * *load counts no damaged, missing, refused or reserved keys and no broken links.
+ * *load counts no damaged, missing, refused or reserved keys and no broken links. A key for which
+ * load->is_excluded() holds stays with its directories, at the cost of a second listing.
  *
  * 0, or -errno with a text in load->err. Without load->deletes, only check_stop() makes it fail.
  */

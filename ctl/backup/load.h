@@ -28,6 +28,9 @@ struct load {
     struct err *err;
     bool has_saved_prefix;   /* the backup has all keys that begin with ... */
     size_t saved_prefix_len; /* ... so many bytes of its own keys */
+    /* Unless NULL, returns 1 for a key that the backup would have left out; 0; or -errno. */
+    int (*is_excluded)(void *ctx, struct span key);
+    void *exclusions; /* its ctx */
 
     struct tree_writer *writer; /* see load_prepare() */
     struct mixtures mixtures;
@@ -43,6 +46,11 @@ struct load {
     struct settings_outcome applied; /* ... and restores the settings */
     bool has_unknown_damage;         /* the backup has lost data, of keys that it cannot name */
 };
+
+static inline int load_is_excluded(const struct load *load, struct span key)
+{
+    return load->is_excluded != NULL ? load->is_excluded(load->exclusions, key) : 0;
+}
 
 /* clang-format off */
 #define LOAD_OPTIONS \

@@ -151,6 +151,21 @@ void placement_explain_log(struct span database, const char *suffix, struct err 
             shown_len(database), database.data, suffix);
 }
 
+/* A dry run would not see --delete remove the log. */
+static int foresee_deletion(const struct load *load, struct span database, struct place *p)
+{
+    struct buf log = {0};
+    int rc;
+
+    buf_add_span(&log, database);
+    buf_add_str(&log, p->newer_log);
+    rc = log.err < 0 ? log.err : load_is_excluded(load, buf_span(&log));
+    if (rc == 0)
+        p->newer_log = NULL;
+    buf_fini(&log);
+    return rc < 0 ? rc : 0;
+}
+
 /* A log follows its database in a backup, so the loader has to find out whether that has one. */
 static int place_database(struct known_keys *keys, const struct load *load,
                           const struct tar_member *m, struct place *p)
@@ -160,11 +175,8 @@ static int place_database(struct known_keys *keys, const struct load *load,
 
     if (rc < 0 || p->newer_log == NULL)
         return rc;
-    if (reaches_logs && load->overwrite) {
-        if (load->deletes && load->mode != LOAD_STORE) /* it would not see the log go */
-            p->newer_log = NULL;
-        return 0;
-    }
+    if (reaches_logs && load->overwrite)
+        return load->deletes && load->mode != LOAD_STORE ? foresee_deletion(load, m->key, p) : 0;
     p->verdict = PLACE_REFUSED;
     p->splits_database = true;
     placement_explain_log(m->key, p->newer_log, &p->why);

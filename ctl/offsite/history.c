@@ -16,6 +16,12 @@
 #define IDS_AT_ONCE ((size_t)2000) /* on one command line */
 #define TAG_FORMAT "kvfs=1"
 #define TAG_SPARSE_FILE "kvfs-sparse" /* in place of that, so that 0.8.0 ignores the snapshot */
+#define TAG_KEYS_SUM "keys-sum="
+/*
+ * In place of that, if keys are excluded. Earlier releases then count the keys, and find some
+ * missing. So their --delete removes none of those.
+ */
+#define TAG_INCLUDED_SUM "included-sum="
 
 /* --- tags --- */
 
@@ -35,14 +41,17 @@ void backup_tags(struct buf *out, const struct saved_backup *b)
 {
     backup_series_tags(out, b);
     buf_addf(out, "," TAG_RUN "%" PRIu64 ",taken=%" PRIu64 ",keys=%" PRIu64 ",bytes=%" PRIu64,
-             b->run, b->taken_us, b->n_keys, b->n_bytes);
-    if (b->kind == BACKUP_SPARSE_FILE)
+             b->run, b->taken_us, b->n_keys + b->n_excluded, b->n_bytes);
+    if (b->kind == BACKUP_SPARSE_FILE) {
         buf_addf(out, ",file=%" PRIu64, b->file_id);
-    else
-        buf_addf(out,
-                 ",files=%" PRIu64 ",keys-sum=%" PRIu64 ",sizes-sum=%" PRIu64
-                 ",settings-sum=%" PRIu64,
-                 b->n_files, b->sums.manifest, b->sums.sizes, b->sums.settings);
+        return;
+    }
+    buf_addf(out, ",files=%" PRIu64 ",%s%" PRIu64 ",sizes-sum=%" PRIu64 ",settings-sum=%" PRIu64,
+             b->n_files, b->n_excluded > 0 ? TAG_INCLUDED_SUM : TAG_KEYS_SUM, b->sums.manifest,
+             b->sums.sizes, b->sums.settings);
+    if (b->sums.exclusions != 0)
+        buf_addf(out, ",excluded=%" PRIu64 ",exclusions-sum=%" PRIu64, b->n_excluded,
+                 b->sums.exclusions);
 }
 
 struct backup_date backup_date(const struct saved_backup *b)
@@ -126,14 +135,19 @@ static bool parse_backup(const json_t *snapshot, struct saved_backup *b)
         return false;
     if (!find_number(tags, "files=", &b->n_files))
         b->n_files = FILES_UNKNOWN;
-    b->has_sums = find_number(tags, "keys-sum=", &b->sums.manifest) &&
-                  find_number(tags, "sizes-sum=", &b->sums.sizes) &&
-                  find_number(tags, "settings-sum=", &b->sums.settings);
+    (void)find_number(tags, "excluded=", &b->n_excluded);
+    (void)find_number(tags, "exclusions-sum=", &b->sums.exclusions);
+    b->has_sums =
+        find_number(tags, b->n_excluded > 0 ? TAG_INCLUDED_SUM : TAG_KEYS_SUM, &b->sums.manifest) &&
+        find_number(tags, "sizes-sum=", &b->sums.sizes) &&
+        find_number(tags, "settings-sum=", &b->sums.settings);
     parse_marks(snapshot, tags, b);
+    if (!find_number(tags, "keys=", &b->n_keys) || b->n_keys < b->n_excluded)
+        return false;
+    b->n_keys -= b->n_excluded;
     return find_number(tags, "origin=", &b->origin) && find_number(tags, TAG_RUN, &b->run) &&
-           find_number(tags, "taken=", &b->taken_us) && find_number(tags, "keys=", &b->n_keys) &&
-           find_number(tags, "bytes=", &b->n_bytes) && find_tag(tags, "prefix=", &prefix) &&
-           url_decode(&b->prefix, prefix, KEY_LEN_MAX) == 0;
+           find_number(tags, "taken=", &b->taken_us) && find_number(tags, "bytes=", &b->n_bytes) &&
+           find_tag(tags, "prefix=", &prefix) && url_decode(&b->prefix, prefix, KEY_LEN_MAX) == 0;
 }
 
 /* --- loading --- */
@@ -174,7 +188,7 @@ static int add_snapshot(struct history *h, const json_t *snapshot)
     return h->ids.err;
 }
 
-static int add_snapshots(struct history *h, struct span json)
+int history_add(struct history *h, struct span json)
 {
     json_t *all = json_loadb((const char *)json.data, json.len, 0, NULL);
     struct saved_backup *grown =
@@ -192,12 +206,6 @@ static int add_snapshots(struct history *h, struct span json)
     }
     json_decref(all);
     return rc;
-}
-
-int history_parse(struct history *h, struct span json)
-{
-    history_fini(h);
-    return add_snapshots(h, json);
 }
 
 /* Collects the output of a command that only reads, and repeats it if the connection fails. */
@@ -228,7 +236,7 @@ static int load(struct history *h, const struct repository *r, struct span ids, 
     command_line_add(&c, "--no-lock", "--quiet", "--json", "snapshots", NULL);
     c.more = ids;
     rc = ask(&c, &json, err);
-    if (rc == 0 && (rc = add_snapshots(h, buf_span(&json))) < 0)
+    if (rc == 0 && (rc = history_add(h, buf_span(&json))) < 0)
         err_set(err, rc, "cannot read restic's list of snapshots: %s", strerror(-rc));
     buf_fini(&json);
     return rc;

@@ -35,9 +35,10 @@ struct saved_backup {
     struct buf prefix;
     uint64_t run; /* the number of its snapshot: ascends within an origin, whatever the clocks do */
     uint64_t taken_us, n_keys, n_bytes;
-    uint64_t n_files; /* keys other than directories */
-    uint64_t file_id; /* of a BACKUP_SPARSE_FILE: see manifest_file_id() */
-    bool has_sums;    /* and SAVED_SIZES; not up to 0.9.0 */
+    uint64_t n_files;    /* keys other than directories */
+    uint64_t n_excluded; /* keys of the snapshot that it leaves out, and does not count above */
+    uint64_t file_id;    /* of a BACKUP_SPARSE_FILE: see manifest_file_id() */
+    bool has_sums;       /* and SAVED_SIZES; not up to 0.9.0 */
     struct extras_sums sums;
     enum snapshot_mark mark;
     uint64_t n_bytes_read; /* by restic, in all paths; 0 before restic 0.17 */
@@ -50,8 +51,8 @@ struct history {
     struct buf ids; /* of all snapshots that restic has shown, also of other programs' */
 };
 
-/* Replaces *h by what `restic snapshots --json` lists of ours. 0, -EBADMSG or -ENOMEM. */
-int history_parse(struct history *h, struct span json);
+/* Adds what `restic snapshots --json` lists of ours. 0, -EBADMSG or -ENOMEM. */
+int history_add(struct history *h, struct span json);
 /* Asks restic, and blocks. 0 or -errno. It leaves out the snapshots that restic cannot read. */
 int history_load(struct history *h, const struct repository *r, struct err *err);
 /*

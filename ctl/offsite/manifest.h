@@ -16,6 +16,7 @@
 #define SAVED_MANIFEST SAVED_EXTRAS "/keys"
 #define SAVED_SIZES SAVED_EXTRAS "/sizes"
 #define SAVED_SETTINGS SAVED_EXTRAS "/settings"
+#define SAVED_EXCLUSIONS SAVED_EXTRAS "/exclusions"
 
 /* Where a key's value is. The letters are stored. */
 enum value_place {

@@ -178,14 +178,19 @@ int restic_collect(void *buf, struct span bytes)
     return ((struct buf *)buf)->err;
 }
 
-void restic_add_pattern(struct buf *out, const char *option, struct span path, bool is_prefix)
+void restic_add_literal(struct buf *out, struct span path)
 {
-    buf_addf(out, "%s=", option);
     for (size_t i = 0; i < path.len; i++) {
         if (strchr("\\*?[", path.data[i]) != NULL)
             buf_u8(out, '\\');
         buf_u8(out, path.data[i]);
     }
+}
+
+void restic_add_pattern(struct buf *out, const char *option, struct span path, bool is_prefix)
+{
+    buf_addf(out, "%s=", option);
+    restic_add_literal(out, path);
     if (is_prefix)
         buf_u8(out, '*');
     buf_u8(out, 0);

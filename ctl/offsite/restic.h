@@ -47,6 +47,8 @@ bool restic_is_retrying(struct span line);
 /* True if the line has this text. */
 bool restic_says(struct span line, const char *text);
 
+/* Appends the part of a pattern that matches just these bytes. */
+void restic_add_literal(struct buf *out, struct span path);
 /* Appends "OPTION=PATTERN" and a NUL. It matches the absolute path, or all that begin so. */
 void restic_add_pattern(struct buf *out, const char *option, struct span path, bool is_prefix);
 

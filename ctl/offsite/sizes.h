@@ -14,7 +14,7 @@
 
 /* The XXH3 of each file. That of an absent one is 0. */
 struct extras_sums {
-    uint64_t manifest, sizes, settings;
+    uint64_t manifest, sizes, settings, exclusions;
 };
 
 /* Reads the whole file, and leaves its position alone. */

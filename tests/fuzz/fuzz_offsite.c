@@ -1,12 +1,15 @@
-/* fuzz_offsite.c - what off-site backups read: records, units, restic's lists, a manifest. */
+/* fuzz_offsite.c - what off-site backups read: records, units, restic's lists, a backup's own. */
 #include <string.h>
 #include <sys/mman.h>
 
+#include "common/base/text.h"
 #include "common/proto/snapshot/backup_table.h"
 #include "ctl/base/restore_record.h"
 #include "ctl/offsite/restore/blob_reports.h"
 #include "ctl/offsite/restore/file_list.h"
+#include "ctl/offsite/exclusions.h"
 #include "ctl/offsite/history.h"
+#include "ctl/offsite/pattern.h"
 #include "ctl/offsite/job/policy.h"
 #include "ctl/offsite/job/unit_text.h"
 #include "tests/fuzz/fuzz.h"
@@ -39,6 +42,7 @@ static void check_records(struct span bytes)
         policy_encode(&text, &policy);
         CLAIM(policy_decode(buf_span(&text), &again) == 0 && again.keep.kind == policy.keep.kind);
         CLAIM(memcmp(again.keep.counts, policy.keep.counts, sizeof(again.keep.counts)) == 0);
+        CLAIM(span_eq(policy_patterns(&again), policy_patterns(&policy)));
     }
     buf_fini(&text);
 }
@@ -95,13 +99,38 @@ static void check_history(struct span json)
 {
     struct history h = {0};
 
-    if (history_parse(&h, json) == 0) {
+    if (history_add(&h, json) == 0) {
         for (size_t i = 0; i < h.n; i++) {
             CLAIM(strspn(h.backups[i].id, "0123456789abcdefABCDEF") == BACKUP_ID_LEN);
             CLAIM(i == 0 || h.backups[i - 1].taken_us <= h.backups[i].taken_us);
         }
     }
     history_fini(&h);
+}
+
+/* The input is a record of exclusions, and also a pattern and a key, on two lines. */
+static void check_exclusions(struct span any)
+{
+    struct span key = any, pattern = text_until(&key, '\n');
+    struct exclusions x = {0}, again = {0};
+    struct buf text = {0};
+
+    (void)exclusions_decode(any, &x);
+    if (pattern_check(pattern, NULL) == 0) {
+        size_t len = pattern_match(pattern, key);
+
+        CLAIM(len == SIZE_MAX || len == key.len || key.data[len] == '/');
+        CLAIM(exclusions_add_pattern(&x, pattern) == 0);
+    }
+    exclusions_encode(&text, &x);
+    CLAIM(exclusions_decode(buf_span(&text), &again) == 0);
+    CLAIM(exclusions_have(&x, key) == exclusions_have(&again, key));
+    buf_clear(&text);
+    exclusions_add_options(&text, &x, span_str("/top"));
+    CLAIM((text.len > 0 && text.data[text.len - 1] == 0) == exclusions_exist(&x));
+    exclusions_fini(&x);
+    exclusions_fini(&again);
+    buf_fini(&text);
 }
 
 #define SOME_ID "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
@@ -235,6 +264,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_unit(span_of(data, size));
     check_file_list(span_of(data, size));
     check_history(span_of(data, size));
+    check_exclusions(span_of(data, size));
     check_blob_reports(span_of(data, size));
     check_sizes(span_of(data, size));
     check_line(span_of(data, size));

@@ -1,9 +1,27 @@
 /* enable.c - kvctl offsite enable and disable. */
+#include "common/base/text.h"
 #include "ctl/base/output.h"
 #include "ctl/offsite/history.h"
 #include "ctl/offsite/job/job_options.h"
 
 #define AT_DEFAULT "00:30" /* no change to summer time in Europe or the USA skips it */
+
+static void add_exclusions(struct json *j, const struct policy *policy)
+{
+    struct span rest = policy_patterns(policy);
+
+    if (policy->caches == CACHES_EXCLUDED)
+        field_flag(j, "exclude_caches", true);
+    if (rest.len == 0)
+        return;
+    field_begin(j, "exclude", '[');
+    while (rest.len > 0) {
+        json_begin(j, '{');
+        json_field_key(j, "pattern", text_until(&rest, '\0'));
+        json_end(j, '}');
+    }
+    json_end(j, ']');
+}
 
 /* policy NULL: the job is disabled. */
 static int print_json(const struct offsite_job *job, const struct policy *policy, bool has_timer)
@@ -18,8 +36,10 @@ static int print_json(const struct offsite_job *job, const struct policy *policy
     field_flag(&j, "enabled", policy != NULL);
     if (policy != NULL && policy->keep.kind != RETAIN_UNCHOSEN)
         field_text(&j, "keep", retention_text(&policy->keep).text);
-    if (policy != NULL)
+    if (policy != NULL) {
         field_flag(&j, "sparse", policy->holes == HOLES_SKIPPED);
+        add_exclusions(&j, policy);
+    }
     if (has_timer)
         field_text(&j, "timer", timer);
     json_end(&j, '}');
@@ -163,6 +183,10 @@ static int report_enabled(const struct enabling *e)
     }
     if (e->policy.keep.kind != RETAIN_UNCHOSEN)
         output_line("The job keeps these backups: %s.", retention_text(&e->policy.keep).text);
+    for (struct span rest = policy_patterns(&e->policy); rest.len > 0;)
+        output_line("It runs with --exclude '%s'.", (const char *)text_until(&rest, '\0').data);
+    if (e->policy.caches == CACHES_EXCLUDED)
+        output_line("It runs with --exclude-caches.");
     output_line("Keep a copy of the password at another site. No backup opens without it.");
     return 0;
 }

@@ -8,9 +8,11 @@
 
 #include "common/base/hash.h"
 #include "common/base/quantity.h"
+#include "common/base/text.h"
 #include "common/cluster/cluster_cut.h"
 #include "common/proto/attrs/marker.h"
 #include "common/proto/attrs/overwrite.h"
+#include "common/proto/key_class.h"
 #include "common/proto/keypath.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/backup/footprint.h"
@@ -22,6 +24,8 @@
 #include "ctl/offsite/manifest.h"
 
 #define N_CUTS_MAX 3U
+#define CACHE_OPTIONS_LEN_MAX (512U << 10) /* as for sparse files */
+#define CACHE_OPTION_LEN 64U               /* beside its paths */
 
 struct scan {
     struct extras *extras;
@@ -29,6 +33,7 @@ struct scan {
     int directory_fd;
     FILE *manifest, *sizes;
     bool has_named_sparse_file;
+    size_t cache_options_len;
     struct footprint footprint;
     struct link_table first_names; /* by group */
     struct buf after;              /* the scan has reached this key */
@@ -80,22 +85,27 @@ static int close_with_sum(struct scan *x, FILE *file, uint64_t *sum, int rc)
     return close_file(x, file, rc);
 }
 
+static int write_text(struct scan *x, const char *path, struct span text, uint64_t *sum)
+{
+    FILE *file = NULL;
+    int rc = create_file(x, path, &file);
+
+    return close_with_sum(x, file, sum, rc < 0 ? rc : put(x, file, text));
+}
+
 static int write_settings(struct scan *x)
 {
     struct settings settings = {0};
     struct buf text = {0};
-    FILE *file = NULL;
     int rc = settings_read(x->cluster, READ_MAJORITY, &settings, x->err);
 
     if (rc == 0)
         rc = settings_encode(&text, &settings);
     if (rc == 0)
-        rc = create_file(x, SAVED_SETTINGS, &file);
-    if (rc == 0)
-        rc = put(x, file, buf_span(&text));
+        rc = write_text(x, SAVED_SETTINGS, buf_span(&text), &x->extras->sums.settings);
     settings_fini(&settings);
     buf_fini(&text);
-    return close_with_sum(x, file, &x->extras->sums.settings, rc);
+    return rc;
 }
 
 /* An unreadable value leaves a short file, which a restore reports. */
@@ -238,8 +248,26 @@ static int write_entry(struct scan *x, const struct cut_row *row)
     return rc;
 }
 
+static int write_unless_excluded(struct scan *x, const struct cut_row *row)
+{
+    struct span key = key_placed_as(buf_span(&row->key));
+    bool is_counted = span_has_prefix(key, x->extras->snap->prefix);
+    int rc = exclusions_have(&x->extras->exclusions, key);
+
+    if (rc != 0) {
+        x->extras->n_excluded += is_counted;
+        return rc < 0 ? rc : 0;
+    }
+    x->extras->n_bytes += is_counted ? row->rec.rec.size : 0;
+    return write_entry(x, row);
+}
+
+/* --- scanning --- */
+
+typedef int visit_fn(struct scan *x, const struct cut_row *row);
+
 /* -EAGAIN: the nodes have lost the cut. A snapshot never changes, so the next cut can go on. */
-static int scan(struct scan *x)
+static int scan_cut(struct scan *x, visit_fn *visit)
 {
     const struct snap *snap = x->extras->snap;
     struct cut_page page = {.more = true};
@@ -255,13 +283,83 @@ static int scan(struct scan *x)
         rc = cluster_cut_scan(x->cluster, cut, &range, &page, x->err);
         rc = rc == -ESTALE ? -EAGAIN : rc;
         for (size_t i = 0; rc == 0 && i < page.n; i++)
-            rc = record_is_live(&page.rows[i].rec.rec) ? write_entry(x, &page.rows[i]) : 0;
+            rc = record_is_live(&page.rows[i].rec.rec) ? visit(x, &page.rows[i]) : 0;
         if (rc == 0)
             rc = buf_set(&x->after, buf_span(&page.next));
     }
     cluster_cut_close(x->cluster, cut);
     cut_page_fini(&page);
     buf_fini(&prefix);
+    return rc;
+}
+
+static int scan(struct scan *x, visit_fn *visit)
+{
+    int rc = -EAGAIN;
+
+    buf_clear(&x->after);
+    for (unsigned n = 0; rc == -EAGAIN && n < N_CUTS_MAX; n++)
+        rc = scan_cut(x, visit);
+    return rc;
+}
+
+/* --- exclusions --- */
+
+/* 1, 0 or -errno. A damaged file is no tag, and restic reports it. */
+static int is_cache_tag(struct scan *x, const struct cut_row *row, struct span key)
+{
+    struct read_args args = cut_read_args(row, strlen(CACHE_SIGNATURE));
+    struct read_result res = {0};
+    int rc;
+
+    if (!span_eq(text_from(key, key_parent(key).len), span_str(CACHE_TAG)) ||
+        (row->rec.rec.mode != 0 && !S_ISREG(row->rec.rec.mode)))
+        return 0;
+    rc = cluster_read(x->cluster, &args, NULL, &res);
+    if (rc == 0)
+        rc = span_has_prefix(value_span(res.value), span_str(CACHE_SIGNATURE));
+    else if (rc != -EBADMSG)
+        *x->err = res.why;
+    read_result_fini(&res);
+    return rc == -EBADMSG ? 0 : rc;
+}
+
+static int note_if_cache(struct scan *x, const struct cut_row *row)
+{
+    struct span key = key_placed_as(buf_span(&row->key));
+    struct exclusions *exclusions = &x->extras->exclusions;
+    int rc = x->cache_options_len < CACHE_OPTIONS_LEN_MAX ? is_cache_tag(x, row, key) : 0;
+
+    if (rc != 1)
+        return output_blame_key(x->err, rc, key);
+    rc = exclusions_have(exclusions, key);
+    if (rc != 0)
+        return rc < 0 ? rc : 0;
+    x->cache_options_len += 2 * (CACHE_OPTION_LEN + strlen(x->extras->directory) + key.len);
+    if (x->cache_options_len >= CACHE_OPTIONS_LEN_MAX)
+        output_warn("the caches after '%.*s' are saved, since restic's command line is full; "
+                    "leave them out with --exclude",
+                    (int)key.len, key.data);
+    return exclusions_add_cache(exclusions, key);
+}
+
+/* Other files of a cache may precede its tag, so finding the caches takes a scan of its own. */
+static int write_exclusions(struct scan *x)
+{
+    struct extras *extras = x->extras;
+    struct buf text = {0};
+    int rc = 0;
+
+    for (struct span rest = extras->patterns; rc == 0 && rest.len > 0;)
+        rc = exclusions_add_pattern(&extras->exclusions, text_until(&rest, '\0'));
+    if (rc == 0 && extras->excludes_caches)
+        rc = scan(x, note_if_cache);
+    if (rc < 0 || !exclusions_exist(&extras->exclusions))
+        return rc;
+    exclusions_encode(&text, &extras->exclusions);
+    rc = text.err < 0 ? text.err
+                      : write_text(x, SAVED_EXCLUSIONS, buf_span(&text), &extras->sums.exclusions);
+    buf_fini(&text);
     return rc;
 }
 
@@ -278,13 +376,13 @@ int extras_write(struct extras *extras, struct ctl *ctl, struct omissions *omiss
     if (rc == 0 && extras->snap->prefix.len == 0)
         rc = write_settings(&x);
     if (rc == 0)
+        rc = write_exclusions(&x);
+    if (rc == 0)
         rc = create_file(&x, SAVED_MANIFEST, &x.manifest);
     if (rc == 0)
         rc = create_file(&x, SAVED_SIZES, &x.sizes);
     if (rc == 0)
-        rc = scan(&x);
-    for (unsigned n = 1; rc == -EAGAIN && n < N_CUTS_MAX; n++)
-        rc = scan(&x);
+        rc = scan(&x, write_unless_excluded);
     if (rc == 0)
         footprint_warn(&x.footprint, ctl);
     close(x.directory_fd);
@@ -299,4 +397,5 @@ int extras_write(struct extras *extras, struct ctl *ctl, struct omissions *omiss
 void extras_fini(struct extras *extras)
 {
     sparse_files_fini(&extras->separate);
+    exclusions_fini(&extras->exclusions);
 }

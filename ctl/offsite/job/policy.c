@@ -7,6 +7,7 @@
 
 #include "common/base/text.h"
 #include "ctl/base/small_key.h"
+#include "ctl/offsite/pattern.h"
 
 #define KEEP_MAX 100000U
 #define MINUTES_PER_DAY (24U * 60U)
@@ -77,6 +78,44 @@ bool schedule_parse(struct span text, struct schedule *out)
     return true;
 }
 
+static int set_patterns(struct excluded_patterns *out, struct span list, struct err *err)
+{
+    if (list.len > sizeof(out->list))
+        return err_set(err, EXIT_USAGE, "--exclude: the patterns have over %u bytes in all",
+                       PATTERNS_LEN_MAX);
+    for (struct span rest = list; rest.len > 0;) {
+        struct span pattern = text_until(&rest, '\0');
+
+        if (pattern_check(pattern, err) < 0)
+            return err_wrap(err, EXIT_USAGE, "--exclude '%.200s'", (const char *)pattern.data);
+    }
+    *out = (struct excluded_patterns){.is_set = true, .len = list.len};
+    if (list.len > 0)
+        memcpy(out->list, list.data, list.len);
+    return 0;
+}
+
+static int parse_exclusions(struct policy *out, const struct ctl *ctl, struct err *err)
+{
+    bool starts_anew = ctl_option(ctl, "exclude-nothing") != NULL;
+    struct buf list = {0};
+    const char *pattern;
+    int rc;
+
+    if (ctl_option(ctl, "exclude-caches") != NULL)
+        out->caches = CACHES_EXCLUDED;
+    else if (starts_anew)
+        out->caches = CACHES_SAVED;
+    if (ctl_option(ctl, "exclude") == NULL && !starts_anew)
+        return 0;
+    for (size_t at = 0; (pattern = ctl_option_next(ctl, "exclude", &at)) != NULL;)
+        buf_add(&list, pattern, strlen(pattern) + 1);
+    rc = list.err < 0 ? err_set(err, EXIT_USAGE, "out of memory")
+                      : set_patterns(&out->excluded, buf_span(&list), err);
+    buf_fini(&list);
+    return rc;
+}
+
 int policy_parse_options(struct policy *out, const struct ctl *ctl, struct err *err)
 {
     const char *keep = ctl_option(ctl, "keep");
@@ -86,6 +125,8 @@ int policy_parse_options(struct policy *out, const struct ctl *ctl, struct err *
         return err_set(err, EXIT_USAGE, "--sparse cannot be combined with --dense");
     if (skips || reads)
         out->holes = skips ? HOLES_SKIPPED : HOLES_READ;
+    if (parse_exclusions(out, ctl, err) != 0)
+        return EXIT_USAGE;
     return keep != NULL ? retention_parse(span_str(keep), &out->keep, err) : 0;
 }
 
@@ -97,9 +138,27 @@ void policy_fill(struct policy *p, const struct policy *other)
         p->holes = other->holes;
     if (p->schedule.kind == SCHEDULE_UNSET)
         p->schedule = other->schedule;
+    if (p->caches == CACHES_UNSET)
+        p->caches = other->caches;
+    if (!p->excluded.is_set)
+        p->excluded = other->excluded;
 }
 
 /* --- the record --- */
+
+/* A record of 0.11.0 or older ends before them. */
+static bool decode_exclusions(struct cursor *c, struct policy *out)
+{
+    struct span list;
+
+    if (cursor_left(c) == 0)
+        return true;
+    out->caches = cursor_u8(c);
+    list = cursor_bytes16(c);
+    return c->err == 0 && out->caches <= CACHES_EXCLUDED &&
+           (list.len == 0 || list.data[list.len - 1] == 0) &&
+           set_patterns(&out->excluded, list, NULL) == 0;
+}
 
 int policy_decode(struct span bytes, struct policy *out)
 {
@@ -118,7 +177,7 @@ int policy_decode(struct span bytes, struct policy *out)
     out->schedule.minute = cursor_u16(&c);
     if (c.err != 0 || (keep.len > 0 && retention_parse(keep, &out->keep, NULL) != 0) ||
         out->holes > HOLES_SKIPPED || out->schedule.kind > SCHEDULE_DAILY ||
-        out->schedule.minute >= MINUTES_PER_DAY)
+        out->schedule.minute >= MINUTES_PER_DAY || !decode_exclusions(&c, out))
         return -EBADMSG;
     return 0;
 }
@@ -131,6 +190,8 @@ void policy_encode(struct buf *out, const struct policy *p)
     buf_u8(out, (uint8_t)p->holes);
     buf_u8(out, (uint8_t)p->schedule.kind);
     buf_u16(out, p->schedule.minute);
+    buf_u8(out, (uint8_t)p->caches);
+    buf_bytes16(out, policy_patterns(p));
 }
 
 static int name_key(struct buf *out, const char *job_name)

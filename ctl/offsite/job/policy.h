@@ -12,6 +12,7 @@
 #define KEEP_DEFAULT_LAST 3U
 #define KEEP_ALL "all"
 #define N_KEEP_RULES 6U
+#define PATTERNS_LEN_MAX 4096U
 
 /* clang-format off */
 #define POLICY_OPTIONS(keep_fallback) \
@@ -22,7 +23,14 @@
     {.name = "sparse", \
      .help = "Save large [sparse files](backups.md#sparse-files) without reading their holes.", \
      .details = "`restic restore` then cannot restore those files."}, \
-    {.name = "dense", .help = "Save sparse files like all others, which is the default."}
+    {.name = "dense", .help = "Save sparse files like all others, which is the default."}, \
+    {.name = "exclude", .value = "PATTERN", .bits = OPTION_REPEATS, \
+     .help = "[Leave out](backups.md#leave-files-out) what this pattern of restic matches.", \
+     .details = "Repeat it for several patterns, which together replace the job's."}, \
+    {.name = "exclude-caches", \
+     .help = "Leave out the contents of directories that have a `CACHEDIR.TAG`."}, \
+    {.name = "exclude-nothing", \
+     .help = "Drop the job's exclusions, apart from those that are given with this option."}
 /* clang-format on */
 
 /* Which backups a job keeps. {0}: nobody has chosen. */
@@ -47,9 +55,20 @@ struct policy {
         enum { SCHEDULE_UNSET, SCHEDULE_NO_TIMER, SCHEDULE_DAILY } kind;
         uint16_t minute; /* of the local day */
     } schedule;
+    enum { CACHES_UNSET, CACHES_SAVED, CACHES_EXCLUDED } caches;
+    struct excluded_patterns {
+        bool is_set;
+        size_t len;
+        char list[PATTERNS_LEN_MAX]; /* each has passed pattern_check(), and has its NUL */
+    } excluded;
     /* That of the job's entry in the backup table. With another, it belongs to an earlier job. */
     uint64_t enabled_us;
 };
+
+static inline struct span policy_patterns(const struct policy *p)
+{
+    return span_of(p->excluded.list, p->excluded.len);
+}
 
 /* Parses HH:MM. False, and *out is unchanged: it is no time of day. */
 bool schedule_parse(struct span text, struct schedule *out);

@@ -130,18 +130,28 @@ static int count_files(struct run *r)
     r->transfer = (struct transfer){
         .ctl = r->ctl,
         .repository = &r->job.repository,
-        .extras = {&r->snapshot.snap, .skips_holes = r->policy.holes == HOLES_SKIPPED},
+        .extras = {&r->snapshot.snap, .skips_holes = r->policy.holes == HOLES_SKIPPED,
+                   .excludes_caches = r->policy.caches == CACHES_EXCLUDED,
+                   .patterns = policy_patterns(&r->policy)},
         .backup = &r->backup,
         .omissions = &r->omissions,
         .progress = &r->progress};
     rc = transfer_open(&r->transfer, r->err);
     r->backup.n_files = r->transfer.extras.n_files;
     r->backup.sums = r->transfer.extras.sums;
+    r->backup.n_excluded = r->transfer.extras.n_excluded;
+    r->backup.n_keys -= r->backup.n_excluded;
+    if (r->backup.n_excluded > 0)
+        r->backup.n_bytes = r->transfer.extras.n_bytes;
     return rc;
 }
 
 static int refuse_if_emptied(struct run *r)
 {
+    if (r->backup.n_files == 0 && r->backup.n_excluded > 0)
+        return err_set(r->err, -ENOENT,
+                       "the exclusions leave no file to save; correct --exclude, or see where "
+                       "--exclude-caches finds a " CACHE_TAG);
     for (size_t i = 0; i < r->history.n && r->backup.n_files + r->omissions.n == 0; i++) {
         const struct saved_backup *old = &r->history.backups[i];
 
@@ -251,7 +261,11 @@ static int check_repository(struct run *r)
 
 static int record_backup(struct run *r)
 {
-    return run_lease_record_backup(&r->lease, &r->snapshot.snap, r->err);
+    struct snap saved = r->snapshot.snap;
+
+    saved.n_keys = r->backup.n_keys;
+    saved.n_bytes = r->backup.n_bytes;
+    return run_lease_record_backup(&r->lease, &saved, r->err);
 }
 
 /* The policy is read again, since `enable` may have changed it during a long run. */
@@ -331,12 +345,16 @@ static int report(struct run *r)
     if (!r->ctl->json) {
         snprintf(verb, sizeof(verb), "Saved the backup %.*s:", BACKUP_SHORT_ID_LEN, r->backup.id);
         progress_print(&r->progress, stdout, verb);
+        if (r->backup.sums.exclusions != 0)
+            output_line("Excluded keys: %" PRIu64 ".", r->backup.n_excluded);
         return 0;
     }
     json_begin(&j, '{');
     field_text(&j, "id", r->backup.id);
     progress_json(&r->progress, &j);
     field_number(&j, "added_bytes", r->transfer.n_bytes_added);
+    if (r->backup.sums.exclusions != 0)
+        field_number(&j, "excluded_keys", r->backup.n_excluded);
     field_begin(&j, "removed", '[');
     for (struct span rest = buf_span(&r->expiry.removed); rest.len > 0;)
         json_str(&j, text_until(&rest, '\0'));

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "common/base/text.h"
+#include "common/status/status_json.h"
 #include "ctl/backup/saved_range.h"
 #include "ctl/offsite/manifest.h"
 
@@ -54,13 +55,6 @@ static int mount_snapshot(struct transfer *t, struct err *err)
 }
 
 /* --- restic's messages --- */
-
-static const char *text_at(const json_t *object, const char *name)
-{
-    const char *text = json_string_value(json_object_get(object, name));
-
-    return text != NULL ? text : "";
-}
 
 static uint64_t number_at(const json_t *object, const char *name)
 {
@@ -115,17 +109,31 @@ static int on_message(void *transfer, struct span json)
 
 /* --- saving --- */
 
+/* The last pattern that matches decides, so those for sparse files come last. */
+static int list_exclusions(const struct transfer *t, struct buf *out)
+{
+    struct buf root = {0};
+    int rc;
+
+    buf_addf(&root, "%s/" SAVED_FILES, t->workspace.path);
+    exclusions_add_options(out, &t->extras.exclusions, buf_span(&root));
+    buf_add_span(out, buf_span(&t->extras.separate.exclusions));
+    rc = root.err < 0 ? root.err : out->err;
+    buf_fini(&root);
+    return rc;
+}
+
 static int run_restic(struct transfer *t, struct err *err)
 {
     struct backup_date date = backup_exact_date(t->backup);
     struct command_line c = t->repository->restic;
     struct restic_listener listener = {on_message, .ctx = t};
-    struct buf tags = {0};
-    int rc;
+    struct buf tags = {0}, exclusions = {0};
+    int rc = list_exclusions(t, &exclusions);
 
     backup_tags(&tags, t->backup);
     buf_u8(&tags, 0);
-    c.more = buf_span(&t->extras.separate.exclusions);
+    c.more = buf_span(&exclusions);
     c.directory = t->workspace.path;
     command_line_add(&c, "backup", "--json", "--with-atime", "--time", date.text, "--tag",
                      (const char *)tags.data, SAVED_FILES, SAVED_EXTRAS, NULL);
@@ -133,8 +141,10 @@ static int run_restic(struct transfer *t, struct err *err)
         command_line_add(&c, "--parent", t->parent->id, NULL);
     if (!t->progress->visible)
         command_line_add(&c, "--quiet", NULL);
-    t->progress->total = t->extras.snap->n_bytes;
-    rc = tags.err < 0 ? tags.err : repository_run(t->repository, &c, listener, err);
+    t->progress->total = t->backup->n_bytes;
+    if (rc == 0)
+        rc = tags.err < 0 ? tags.err : repository_run(t->repository, &c, listener, err);
+    buf_fini(&exclusions);
     buf_fini(&tags);
     if (rc == RESTIC_INCOMPLETE)
         return t->omissions->n + t->n_long_paths > 0 ? 0 : -EIO;

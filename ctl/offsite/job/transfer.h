@@ -10,7 +10,7 @@
 struct transfer {
     struct ctl *ctl;
     const struct repository *repository;
-    struct extras extras;              /* the caller sets snap and skips_holes */
+    struct extras extras;              /* the caller sets snap and the job's options */
     const struct saved_backup *backup; /* to be made; it has no id yet */
     const struct saved_backup *parent; /* whose files need not be read again, or NULL */
     struct omissions *omissions;

@@ -21,7 +21,7 @@ struct loading {
     const struct contents_args *args;
     const struct saved_backup *backup;
     struct batch batch;
-    struct batch_file manifest, sizes, settings;
+    struct batch_file manifest, sizes, settings, exclusions;
     struct err *err;
 };
 
@@ -134,6 +134,23 @@ static void read_settings(struct loading *l)
         (void)fclose(file);
 }
 
+static void read_exclusions(struct loading *l)
+{
+    struct buf text = {0};
+    struct err why = {0};
+    FILE *file = open_extra(l, &l->exclusions, l->backup->sums.exclusions, &why);
+    int rc = file != NULL ? text_file_read_fd(fileno(file), SAVED_EXCLUSIONS, &text, &why) : -EIO;
+
+    if (rc == 0 && (rc = exclusions_decode(buf_span(&text), &l->contents->exclusions)) < 0)
+        err_set(&why, rc, "%s", strerror(-rc));
+    if (rc < 0)
+        output_warn("cannot read which paths the backup leaves out: %s", why.msg);
+    l->contents->has_lost_exclusions = rc < 0;
+    if (file != NULL)
+        (void)fclose(file);
+    buf_fini(&text);
+}
+
 /* --- totals --- */
 
 struct totals {
@@ -213,6 +230,8 @@ static int download(struct loading *l)
         add_extra(&l->batch, &l->sizes, "/" SAVED_SIZES);
     if (l->args->settings != NULL)
         add_extra(&l->batch, &l->settings, "/" SAVED_SETTINGS);
+    if (l->backup->sums.exclusions != 0)
+        add_extra(&l->batch, &l->exclusions, "/" SAVED_EXCLUSIONS);
     rc = batch_start(&l->batch);
     if (rc == 0)
         rc = list_files(l, l->args->path, &l->contents->files);
@@ -232,6 +251,8 @@ int contents_load(struct contents *c, const struct contents_args *args, struct e
         rc = check_totals(&l);
     if (rc == 0 && args->settings != NULL)
         read_settings(&l);
+    if (rc == 0 && l.backup->sums.exclusions != 0)
+        read_exclusions(&l);
     batch_cancel(&l.batch);
     for (size_t i = 0; i < batch_count(&l.batch); i++) {
         buf_fini(&batch_at(&l.batch, i)->path);
@@ -248,4 +269,5 @@ void contents_fini(struct contents *c)
     if (c->sizes.file != NULL)
         (void)fclose(c->sizes.file);
     file_list_fini(&c->files);
+    exclusions_fini(&c->exclusions);
 }

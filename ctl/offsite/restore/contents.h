@@ -6,6 +6,7 @@
 #define KVFS_CTL_OFFSITE_RESTORE_CONTENTS_H
 
 #include "common/base/private_errors.h"
+#include "ctl/offsite/exclusions.h"
 #include "ctl/offsite/history.h"
 #include "ctl/offsite/restore/batch.h"
 #include "ctl/offsite/restore/file_list.h"
@@ -24,7 +25,8 @@ struct contents {
     FILE *manifest;
     struct sizes sizes;     /* its file is NULL if the backup has none that is intact */
     struct file_list files; /* at or below the path */
-    bool has_lost_settings;
+    struct exclusions exclusions;
+    bool has_lost_settings, has_lost_exclusions;
     bool is_cut; /* only with `salvages`: any file may lack bytes, and any key may be missing */
 };
 

@@ -26,6 +26,8 @@ static int print_json(const struct history *h)
         json_field_key(&j, "prefix", buf_span(&b->prefix));
         field_number(&j, "keys", b->n_keys);
         field_number(&j, "bytes", b->n_bytes);
+        if (b->sums.exclusions != 0)
+            field_number(&j, "excluded_keys", b->n_excluded);
         field_flag(&j, "complete", b->kind == BACKUP_COMPLETE);
         if (b->n_files != FILES_UNKNOWN)
             field_number(&j, "files", b->n_files);

@@ -13,6 +13,7 @@
 #include <sys/statvfs.h>
 
 #include "common/base/minmax.h"
+#include "common/base/text.h"
 #include "common/proto/attrs/marker.h"
 #include "ctl/archive/link_table.h"
 #include "ctl/backup/leftovers.h"
@@ -249,9 +250,18 @@ static int import_all(struct retrieval *r)
     return rc;
 }
 
+static int is_excluded(void *retrieval, struct span key)
+{
+    struct retrieval *r = retrieval;
+
+    return exclusions_have(&r->contents.exclusions, text_from(key, r->args->scope.into.len));
+}
+
 static int finish_leftovers(struct retrieval *r)
 {
     const struct restore_scope *scope = &r->args->scope;
+    bool is_whole = scope->backup->kind == BACKUP_COMPLETE && !r->contents.is_cut &&
+                    !r->contents.has_lost_exclusions;
     struct buf covered = {0};
     int rc;
 
@@ -260,8 +270,7 @@ static int finish_leftovers(struct retrieval *r)
     rc = covered.err < 0 ? covered.err : leftovers_cover(&r->leftovers, buf_span(&covered));
     if (rc == 0)
         rc = leftovers_finish(&r->leftovers,
-                              (struct key_selection){r->load->target, r->load->is_path},
-                              scope->backup->kind == BACKUP_COMPLETE && !r->contents.is_cut);
+                              (struct key_selection){r->load->target, r->load->is_path}, is_whole);
     buf_fini(&covered);
     return rc;
 }
@@ -274,7 +283,12 @@ static int load_contents(struct retrieval *r)
     int rc = contents_load(&r->contents, &wanted, r->load->err);
 
     r->load->n_damaged += r->contents.has_lost_settings;
+    r->load->n_damaged += r->contents.has_lost_exclusions && r->load->deletes;
     r->load->has_unknown_damage = r->contents.is_cut;
+    if (exclusions_exist(&r->contents.exclusions)) {
+        r->load->is_excluded = is_excluded;
+        r->load->exclusions = r;
+    }
     return rc;
 }
 
@@ -302,6 +316,8 @@ int retrieve_keys(const struct retrieval_args *args, struct load *load)
     if (rc == 0)
         rc = finish_leftovers(&r);
     rc = loader_close(r.loader, rc);
+    load->is_excluded = NULL;
+    load->exclusions = NULL;
     item_free(r.next);
     restore_items_free(r.items);
     leftovers_fini(&r.leftovers);
