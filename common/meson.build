@@ -306,6 +306,7 @@ common_lib = static_library('kvcommon',
   'status/report.c',
   'status/shards.c',
   'status/spare.c',
+  'status/status_json.c',
   include_directories: root,
   implicit_include_directories: false, # or <limits.h> would be ours
   dependencies: [threads, curl, gnutls, jansson, xxhash, zstd])

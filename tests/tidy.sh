@@ -27,7 +27,7 @@ claim "only curl_loop.h and csi/kube include curl" "$(only_in 'curl/' 'common/tr
 claim "curl_loop.h, http_channel.h and streams.h are private to common/transport" \
     "$(only_in 'common/transport/(curl_loop|http_channel|streams)\.h' 'common/transport/([a-z_]+\.c|(http_channel|streams)\.h)')"
 claim "only config*.c, json.c, saved.c, policy.c, common/status, kvctl, csi and tests include jansson" \
-    "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json|text/saved|status/(report|backup_jobs))\.c|node/s3/protocol/policy\.c|ctl/[a-z_/]+\.c|csi/plugin/probe\.c|csi/(kube|provisioner)/[a-z_]+\.[ch]|tests/.*')"
+    "$(only_in 'jansson' 'common/(ring/config[a-z_]*|base/json|text/saved|status/(report|backup_jobs|status_json))\.c|node/s3/protocol/policy\.c|ctl/[a-z_/]+\.c|csi/plugin/probe\.c|csi/(kube|provisioner)/[a-z_]+\.[ch]|tests/.*')"
 claim "only session.c includes nghttp2" "$(only_in 'nghttp2' 'csi/grpc/session\.c')"
 claim "only hash.c includes xxhash" "$(only_in 'xxhash' 'common/base/hash\.c')"
 claim "only compressed.c includes zstd" "$(only_in 'zstd' 'common/proto/encodings/compressed\.c')"
