@@ -26,11 +26,14 @@ static route_begin_fn *find_route(struct span path)
     return NULL;
 }
 
-/* An SDK without credentials must still learn that the bucket `health` does not exist. */
+/*
+ * An SDK without credentials must still learn that the bucket `health` does not exist. Headers
+ * named x-amz-* show nothing, since `mc ready` sends one.
+ */
 static bool is_from_s3_client(const struct fields *headers)
 {
     for (size_t i = 0; i < fields_count(headers); i++)
-        if (text_lists("authorization x-amz-* amz-sdk-*", ' ', fields_at(headers, i)->name))
+        if (text_lists("authorization amz-sdk-*", ' ', fields_at(headers, i)->name))
             return true;
     return false;
 }

@@ -1,9 +1,12 @@
 """Health checks on the S3 port, and the buckets that have their names."""
+import hashlib
+
 from clusters.s3 import OpenS3, SecuredS3, fails
 from kvtest import soon
 
 LIVE = ["/health", "/minio/health/live", "/minio/health/ready"]
 READY = ["/ready", "/minio/health/cluster", "/minio/health/cluster/read"]
+AS_MC = {"X-Amz-Content-Sha256": hashlib.sha256(b"").hexdigest()}  # what `mc ready` sends
 
 
 def statuses(s3, paths, headers=None):
@@ -22,6 +25,7 @@ def test_probes_need_no_credentials_and_follow_the_quorum(make_cluster):
     store_namesakes(s3)
     soon(lambda: statuses(s3, LIVE + READY), {200})
     assert {s3.send("GET", path).json()["status"] for path in LIVE + READY} == {"ok"}
+    assert statuses(s3, READY, AS_MC) == {200}
     assert s3.get("minio/health/live").body == b"an object" and b"ListBucketResult" in s3.get("health").body
     fails(s3.get("ready"), 404, "NoSuchBucket")
     assert statuses(s3, ["/health/", "/health?list-type=2", "/minio/health/cluster?maintenance=true"]) == {403}
