@@ -82,8 +82,8 @@ struct eviction {
     struct replica *r;
     struct store *store;
     struct pass_request request;
-    _Atomic int64_t credit;         /* see eviction_admit() */
-    _Atomic int64_t time_ahead_us;  /* of the cluster's time over this node's wall clock */
+    _Atomic int64_t credit;        /* see eviction_admit() */
+    _Atomic int64_t time_ahead_us; /* of the cluster's time over the monotonic, which never jumps */
     _Atomic bool awaits_compaction; /* erased entries still take their room */
 
     pthread_mutex_t step_lock; /* held for a step; before the replica's other locks */
@@ -121,7 +121,7 @@ static uint64_t scaled(uint64_t n, uint64_t part, uint64_t whole)
 
 static uint64_t cluster_time_us(const struct eviction *e)
 {
-    return e->r->opts.clock->wall_us(e->r->opts.clock) + (uint64_t)e->time_ahead_us;
+    return replica_now_us(e->r) + (uint64_t)e->time_ahead_us;
 }
 
 /* --- figures ---------------------------------------------------------------------------------- */
@@ -786,7 +786,7 @@ int eviction_step(struct eviction *e, uint64_t now_us, uint64_t n_asked, struct 
     uint64_t start_us;
     int ret;
 
-    e->time_ahead_us = (int64_t)(now_us - e->r->opts.clock->wall_us(e->r->opts.clock));
+    e->time_ahead_us = (int64_t)(now_us - replica_now_us(e->r));
     pthread_mutex_lock(&e->step_lock);
     start_us = replica_now_us(e->r);
     if (n_asked > e->request.served && pass_is_due(&e->request) && e->sweep.kind == SWEEP_NONE)
@@ -826,6 +826,7 @@ int eviction_new(struct replica *r, struct eviction **out)
         return -ENOMEM;
     e->r = r;
     e->store = r->opts.store;
+    e->time_ahead_us = (int64_t)(r->opts.clock->wall_us(r->opts.clock) - replica_now_us(r));
     e->is_counted = !feature_is_used(e->store, FEATURE_TRASH);
     e->oldest_us = e->oldest_arrival_us = UINT64_MAX;
     e->tables_len = e->store->ops->range_len != NULL ? 0 : UINT64_MAX;

@@ -132,6 +132,34 @@ static void a_write_gets_the_room_even_of_entries_from_the_future(void **state)
     got_fini(&g);
 }
 
+static uint64_t an_hour_after_1970(struct clock *c)
+{
+    (void)c;
+    return HOUR_US;
+}
+
+/* Most clocks are in 1970, and then this node's joins them, between two steps of its task. */
+static void a_jump_of_the_wall_clock_does_not_date_a_shortage(void **state)
+{
+    struct rig *f = *state;
+    struct retention_report report;
+    struct got g = {0};
+
+    add_entry(f, 1, HOUR_US / 2);
+    rig_restart(f);
+    f->now_us += 10000000;
+    while (eviction_step(replica_eviction(f->r), HOUR_US, 0, &(struct bg_step){0}) == BG_WORKING)
+        continue;
+    foreign_len = room(f);
+    f->clock.wall_us = an_hour_after_1970;
+    f->now_us += 1000000;
+    assert_int_equal(rig_accept_value(f, "key", 1, "value", &g), ANS_ACCEPTED);
+    assert_int_equal(retention_report(replica_retention(f->r), &report), 0);
+    assert_in_range(report.shortened_us, HOUR_US, 2 * HOUR_US);
+    buf_fini(&report.rules);
+    got_fini(&g);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -141,6 +169,8 @@ int main(void)
             a_shortage_erases_only_the_oldest_although_their_blocks_linger, setup, rig_teardown),
         cmocka_unit_test_setup_teardown(a_write_gets_the_room_even_of_entries_from_the_future,
                                         setup, rig_teardown),
+        cmocka_unit_test_setup_teardown(a_jump_of_the_wall_clock_does_not_date_a_shortage, setup,
+                                        rig_teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
