@@ -48,8 +48,8 @@ with Claims() as t, Cluster(base_port=BASE, fsync="never") as c:
 
     with t.claim("each background task shows its state and progress, in /status and kvctl"):
         names = ["backups", "cleanup", "collect", "compact", "credentials", "deadlines", "delegations",
-                 "expire", "flush", "journals",
-                 "lifecycle", "links", "marks", "memory", "moves", "parity", "quotas", "reap", "redate", "repair", "schedule",
+                 "expire", "flush", "journals", "lifecycle", "links", "marks", "memory", "moves", "parity",
+                 "quotas", "reap", "redate", "repair", "schedule",
                  "scrub", "snapshots", "store-watch", "sweep", "task-times", "trash", "trash-copy", "turns"]
         eq(sorted(task["name"] for task in c.status()["tasks"]), names)
         eq(c.http("PUT", "/kv/brief?ttl=1", b"v").status, 201)
