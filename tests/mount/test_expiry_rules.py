@@ -101,6 +101,20 @@ def test_setting_a_rule_counts_what_is_due_and_needs_consent(cluster):
     assert files(cluster) == ["ci/0", "other/x"]
 
 
+def test_a_scan_with_nothing_due_sends_no_message_for_each_file(cluster):
+    def sent():
+        return sum(cluster.metric(i, "kvfs_peer_requests_total") for i in cluster.nodes())
+
+    n_files = 1100
+    put(cluster, *(f"ci/{n % 100}/{n}" for n in range(n_files)))
+    kvctl(cluster, "expire", "set", "ci", "30d")
+    cluster.wait("repaired")
+    cluster.wait("lifecycle")
+    before = sent()
+    cluster.wait("lifecycle")
+    assert 0 < sent() - before < n_files / 10
+
+
 def test_what_would_not_mean_what_it_says_is_refused(cluster):
     put(cluster, "ci/a/file")
     kvctl(cluster, "expire", "set", "ci", "7d")
