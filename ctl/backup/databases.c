@@ -1,4 +1,4 @@
-/* databases.c - knows SQLite's names, and marks directories in the known keys. */
+/* databases.c - reads SQLite's logs, and marks directories in the known keys. */
 #include "ctl/backup/databases.h"
 
 #include <inttypes.h>
@@ -9,20 +9,6 @@
 #include "ctl/base/path.h"
 
 #define N_EXAMPLES 5U
-
-struct span database_of_log(struct span key)
-{
-    static const char *const suffixes[] = {"-wal", "-shm", "-journal"};
-
-    for (size_t i = 0; i < sizeof(suffixes) / sizeof(*suffixes); i++) {
-        struct span suffix = span_str(suffixes[i]);
-
-        if (key.len > suffix.len && span_eq(text_from(key, key.len - suffix.len), suffix) &&
-            key.data[key.len - suffix.len - 1] != '/')
-            return span_of(key.data, key.len - suffix.len);
-    }
-    return (struct span){0};
-}
 
 int database_is_other(struct known_keys *keys, struct span database, bool *out)
 {

@@ -6,6 +6,7 @@
 #ifndef KVFS_CTL_BACKUP_DATABASES_H
 #define KVFS_CTL_BACKUP_DATABASES_H
 
+#include "common/text/sqlite_names.h"
 #include "ctl/write/known_keys.h"
 
 /* The directories that get saved files beside changed ones. Starts as {0}. */
@@ -14,8 +15,6 @@ struct mixtures {
     struct buf examples; /* each as by buf_bytes16(); the owner finishes it */
 };
 
-/* Returns the database of which this would be SQLite's log, index or journal; empty: none. */
-struct span database_of_log(struct span key);
 /* Sets *out to whether the database exists, stays, and is not known to be as saved. Blocks. */
 int database_is_other(struct known_keys *keys, struct span database, bool *out);
 

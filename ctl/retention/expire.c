@@ -26,7 +26,9 @@ static int read_rules(struct ctl *ctl, struct buf *list, struct corrections *pas
     if (rc < 0)
         return rc;
     rc = cluster_read_expiry(ctl->cluster, &args, nullptr, list, past, err);
-    return rc == -EACCES ? err_set(err, rc, "only a token without a prefix may read the rules")
+    return rc == -EACCES ? err_set(err, rc,
+                                   "reading the rules needs a token without a prefix, and changing "
+                                   "them an admin's")
                          : rc;
 }
 
@@ -160,11 +162,11 @@ static int take_rule(struct ctl *ctl, struct expiry_rule *out, struct err *err)
     int64_t seconds;
     int rc = operand_age("AGE", age, &seconds, err);
 
-    if (rc != EXIT_OK)
-        return rc;
-    if (seconds < DAY_S || seconds % DAY_S != 0 || seconds / DAY_S > EXPIRY_DAYS_MAX)
-        return err_set(err, EXIT_USAGE, "AGE: '%.100s' is not a number of whole days from 1 to %u",
-                       age, EXPIRY_DAYS_MAX);
+    if (rc != EXIT_OK || seconds < DAY_S || seconds % DAY_S != 0 ||
+        seconds / DAY_S > EXPIRY_DAYS_MAX)
+        return err_set(err, EXIT_USAGE,
+                       "AGE: '%.100s' is not a number of whole days from 1d to %ud", age,
+                       EXPIRY_DAYS_MAX);
     out->days = (uint32_t)(seconds / DAY_S);
     rc = path_resolve(ctl, ctl->operands[0], PATH_DIRECTORY, PATH_CHANGES, &out->prefix, err);
     if (rc == EXIT_OK && out->prefix.len == 0)

@@ -157,6 +157,31 @@ def test_old_files_that_arrive_get_their_full_age_and_directories_stay(cluster, 
     soon(lambda: (mount.path / "home/linked/file").stat().st_nlink, 1)
 
 
+def test_all_names_of_a_file_go_in_one_scan_also_from_several_pages(cluster, mount):
+    put(cluster, *(f"ci/m/{n}" for n in range(1000)))
+    (mount.path / "ci/b").write_text("linked")
+    for name in "a", "c", "d", "y", "z":
+        os.link(mount.path / "ci/b", mount.path / "ci" / name)
+    os.link(mount.path / "ci/b", mount.path / "outside")
+    kvctl(cluster, "expire", "set", "ci", "2d")
+    pass_days(cluster, 3)
+    assert files(cluster) == ["outside"]
+    assert cluster.http("GET", "/kv/outside").body == b"linked"
+
+
+def test_a_database_and_its_logs_expire_only_together(cluster):
+    apart = [f"ci/far-{n}" for n in range(1000)]  # between far and far-wal
+    together = ["ci/db", "ci/db-shm", "ci/db-wal", "ci/far", "ci/far-wal", "ci/hot", "ci/hot-journal"]
+    put(cluster, *apart, *together, "ci/idle", "ci/idle-wal", "ci/orphan-wal")
+    kvctl(cluster, "expire", "set", "ci", "3d")
+    pass_days(cluster, 2)
+    put(cluster, "ci/db-wal", "ci/far-wal", "ci/hot")
+    pass_days(cluster, 2)
+    assert files(cluster) == together
+    pass_days(cluster, 2)
+    assert files(cluster) == []
+
+
 @pytest.mark.usefixtures("no_quiet_time")
 def test_a_write_behind_mount_keeps_what_it_has_just_written(cluster, make_mount):
     ci = make_mount("writebehind").path / "ci"

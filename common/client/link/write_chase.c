@@ -172,6 +172,8 @@ static void on_written(void *arg, struct write_result *res)
         TRANSITION(transitions, ch->phase, unlinked ? CHASE_REMOVE : CHASE_DONE);
         if (res->err == 0 && ch->detour == CHASE_REMOVE)
             link_report_remaining(res, rec, ch->n_links_left);
+        if (unlinked && res->rec_is == WRITE_AS_DRAFTED && record_is_home(rec))
+            res->relinked = rec->version;
         keep_result(ch, res);
     }
     job_resume(ch, 0, NULL);
