@@ -143,26 +143,36 @@ static int place_log(struct known_keys *keys, const struct load *load, const str
                    shown_len(database), database.data);
 }
 
-void placement_explain_log(struct span database, const char *suffix, struct err *why)
-{
-    err_set(why, 0,
-            "'%.*s%s' would stay, and be applied to the database; move that log away, or restore "
-            "their directory with --delete",
-            shown_len(database), database.data, suffix);
-}
-
-/* A dry run would not see --delete remove the log. */
-static int foresee_deletion(const struct load *load, struct span database, struct place *p)
+/* 1, 0 or -errno. */
+static int is_log_excluded(const struct load *load, struct span database, const char *suffix)
 {
     struct buf log = {0};
     int rc;
 
     buf_add_span(&log, database);
-    buf_add_str(&log, p->newer_log);
+    buf_add_str(&log, suffix);
     rc = log.err < 0 ? log.err : load_is_excluded(load, buf_span(&log));
+    buf_fini(&log);
+    return rc;
+}
+
+void placement_explain_log(const struct load *load, struct span database, const char *suffix,
+                           struct err *why)
+{
+    err_set(why, 0, "'%.*s%s' would stay, and be applied to the database; move that log away, %s",
+            shown_len(database), database.data, suffix,
+            is_log_excluded(load, database, suffix) == 1
+                ? "since --delete spares what the backup excludes"
+                : "or restore their directory with --delete");
+}
+
+/* A dry run would not see --delete remove the log. */
+static int foresee_deletion(const struct load *load, struct span database, struct place *p)
+{
+    int rc = is_log_excluded(load, database, p->newer_log);
+
     if (rc == 0)
         p->newer_log = NULL;
-    buf_fini(&log);
     return rc < 0 ? rc : 0;
 }
 
@@ -179,7 +189,7 @@ static int place_database(struct known_keys *keys, const struct load *load,
         return load->deletes && load->mode != LOAD_STORE ? foresee_deletion(load, m->key, p) : 0;
     p->verdict = PLACE_REFUSED;
     p->splits_database = true;
-    placement_explain_log(m->key, p->newer_log, &p->why);
+    placement_explain_log(load, m->key, p->newer_log, &p->why);
     return 0;
 }
 

@@ -31,7 +31,8 @@ struct place {
 int placement_find(struct known_keys *keys, const struct load *load, const struct tar_member *m,
                    struct place *out);
 /* Says why a database is refused while its log with this suffix stays. */
-void placement_explain_log(struct span database, const char *suffix, struct err *why);
+void placement_explain_log(const struct load *load, struct span database, const char *suffix,
+                           struct err *why);
 /* Notes a member of the backup, whatever becomes of it. */
 int placement_note(struct known_keys *keys, const struct tar_member *m);
 /* Notes that the key of the member exists, and stays. */

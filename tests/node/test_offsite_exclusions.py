@@ -84,8 +84,28 @@ def test_a_database_is_not_put_beside_an_excluded_log(cluster, repository):
         cluster.http("PUT", f"/kv/{key}", data)
     for options in ["--dry-run"], []:
         said = repository.offsite(cluster, "restore", "--path=app", "--delete", *options, code=1).stderr
-        assert "'app/db-wal' would stay" in said
+        assert "'app/db-wal' would stay" in said and "spares what the backup excludes" in said
     assert stored(cluster) == newer | {"app/other": b"other"}
+    for options in [], ["--into=back"]:
+        said = repository.offsite(cluster, "restore", "--path=app/db-wal", *options, code=1).stderr
+        assert "it excludes that path" in said
+
+
+def test_a_run_keeps_the_larger_backup_that_it_points_to(cluster, repository):
+    put(cluster, {"a": b"a"} | {f"big/{n}": b"x" for n in range(5)})
+    full = repository.json(cluster, "run", "--keep=last=1")["id"]
+    said = repository.offsite(cluster, "run", "--keep=last=1", "--exclude=/big").stderr
+    assert f"restore with --backup {full[:8]}" in said
+    assert full in [backup["id"] for backup in repository.backups()]
+    last = repository.json(cluster, "run", "--keep=last=1", "--exclude=/big")["id"]
+    assert [backup["id"] for backup in repository.backups()] == [last]
+
+
+def test_a_path_on_a_mount_is_refused_as_a_pattern(cluster, repository, mount):
+    (mount.path / "home").mkdir()
+    said = repository.offsite(cluster, "enable", "--no-timer", f"--exclude={mount.path}/home/*/.npm", code=2).stderr
+    assert "write '/home/*/.npm'" in said
+    repository.offsite(cluster, "enable", "--no-timer", f"--exclude=/\\{str(mount.path)[1:]}/home")
 
 
 def test_delete_deletes_nothing_without_the_record_of_exclusions(cluster, repository):

@@ -68,6 +68,8 @@ static int choose_by_rule(struct deletion *r, struct err *err)
     int rc = ask_for_plan(r->expiry, &text, err);
     json_t *groups = rc == 0 ? json_loadb((const char *)text.data, text.len, 0, NULL) : NULL;
     const json_t *expired = json_object_get(json_array_get(groups, 0), "remove");
+    /* The run has just advised restoring from that one. */
+    const struct saved_backup *larger = history_shrunk_from(&r->before, r->expiry->newest);
 
     if (rc == 0 && json_array_size(groups) != 1)
         rc = err_set(err, -EBADMSG, "cannot read restic's list of expired snapshots");
@@ -75,7 +77,7 @@ static int choose_by_rule(struct deletion *r, struct err *err)
         const struct saved_backup *b = &r->before.backups[i];
 
         if (b->kind == BACKUP_COMPLETE)
-            r->is_due[i] = is_listed_in(expired, b->id);
+            r->is_due[i] = b != larger && is_listed_in(expired, b->id);
         else if (b->kind != BACKUP_SPARSE_FILE)
             r->is_due[i] = is_earlier(b, r->expiry->newest);
     }

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "ctl/base/mounted.h"
 #include "ctl/base/small_key.h"
 #include "ctl/offsite/pattern.h"
 
@@ -95,12 +96,29 @@ static int set_patterns(struct excluded_patterns *out, struct span list, struct 
     return 0;
 }
 
+/* Other options take a path on a mount, but as a pattern it would match nothing. */
+static int refuse_mount_path(const char *pattern, struct err *err)
+{
+    const char *path = pattern + (pattern[0] == '!');
+    struct mounted found = {0};
+    int rc = EXIT_OK;
+
+    if (path[0] == '/' && mounted_find(path, &found, &(struct err){0}) == 1 &&
+        !span_eq(buf_span(&found.key), span_str(path + 1)))
+        rc = err_set(err, EXIT_USAGE,
+                     "--exclude '%.150s' is a path on a mount, but a pattern begins at the "
+                     "cluster's root; write '/%.*s', or '/\\%.100s' if that is what you mean",
+                     pattern, (int)min_u64(found.key.len, 100), found.key.data, path + 1);
+    buf_fini(&found.key);
+    return rc;
+}
+
 static int parse_exclusions(struct policy *out, const struct ctl *ctl, struct err *err)
 {
     bool starts_anew = ctl_option(ctl, "exclude-nothing") != NULL;
     struct buf list = {0};
     const char *pattern;
-    int rc;
+    int rc = EXIT_OK;
 
     if (ctl_option(ctl, "exclude-caches") != NULL)
         out->caches = CACHES_EXCLUDED;
@@ -108,10 +126,14 @@ static int parse_exclusions(struct policy *out, const struct ctl *ctl, struct er
         out->caches = CACHES_SAVED;
     if (ctl_option(ctl, "exclude") == NULL && !starts_anew)
         return 0;
-    for (size_t at = 0; (pattern = ctl_option_next(ctl, "exclude", &at)) != NULL;)
+    for (size_t at = 0;
+         rc == EXIT_OK && (pattern = ctl_option_next(ctl, "exclude", &at)) != NULL;) {
         buf_add(&list, pattern, strlen(pattern) + 1);
-    rc = list.err < 0 ? err_set(err, EXIT_USAGE, "out of memory")
-                      : set_patterns(&out->excluded, buf_span(&list), err);
+        rc = refuse_mount_path(pattern, err);
+    }
+    if (rc == EXIT_OK)
+        rc = list.err < 0 ? err_set(err, EXIT_USAGE, "out of memory")
+                          : set_patterns(&out->excluded, buf_span(&list), err);
     buf_fini(&list);
     return rc;
 }

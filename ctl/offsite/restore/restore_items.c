@@ -286,9 +286,10 @@ static int read_item(struct restore_items *s, struct item *it)
                        strerror(-rc));
     if (s->n_matches == 0)
         return err_set(s->load->err, -ENOENT,
-                       "the backup has no keys at '%.*s'; check the path, or "
-                       "choose another backup with --backup",
-                       (int)s->scope->path.len, s->scope->path.data);
+                       "the backup has no keys at '%.*s'; %s choose another backup with --backup",
+                       (int)s->scope->path.len, s->scope->path.data,
+                       load_is_excluded(s->load, s->load->target) == 1 ? "it excludes that path, so"
+                                                                       : "check the path, or");
     return 0;
 }
 
