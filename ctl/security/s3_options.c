@@ -73,6 +73,10 @@ static int add_exception(struct ctl *ctl, struct token_row *row, const char *tex
     if (!span_has_prefix(dir, scope_prefix(&there)))
         return err_set(err, EXIT_USAGE,
                        "--except %.150s is not within --prefix; name it with its bucket", text);
+    if (dir.len == scope_prefix(&there).len && dir.len > 0)
+        return err_set(
+            err, EXIT_USAGE,
+            "--except %.150s is all of its --prefix, so nothing there would be append-only", text);
     return add_prefix(&row->s3.exceptions, "except", dir, err);
 }
 

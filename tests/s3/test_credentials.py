@@ -81,6 +81,7 @@ def test_new_kinds_wait_for_the_last_step_of_an_upgrade(make_cluster):
     (["--s3", "--append-only", "--role=admin"], "cannot be combined"),
     (["--s3", "--except=a/locks/"], "--except needs --append-only"),
     (["--s3", "--append-only", "--prefix=a/", "--except=locks/"], "not within --prefix"),
+    (["--s3", "--append-only", "--prefix=a/", "--except=a"], "nothing there would be append-only"),
     (["--s3", "--append-only", "--except=/"], "needs a directory"),
     (["--prefix=a/", "--prefix=b/"], "needs --s3"),
     (["--s3", "--prefix=a/", "--prefix=b/x/", "--prefix=b/y/"], "in the bucket b;"),
