@@ -53,3 +53,12 @@ def restore(c, commit, store):
         redis.start("--appendonly", "no")  # otherwise Redis ignores the dump
         redis.ask("CONFIG", "SET", "appendonly", "yes")
         wait_until(lambda: b"aof_rewrite_in_progress:0" in redis.ask("INFO"), 60, "Redis has written its log")
+
+
+def check_stores(release, store):
+    with release.data.fixture_cluster(store) as c:
+        restore(c, release.commit, store)
+        expected = description(release.commit, store)
+        c.adopt_tokens(expected["tokens"])
+        release.data.check_fixture(c, expected)
+        c.check_stores_kept()

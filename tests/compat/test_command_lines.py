@@ -17,7 +17,7 @@ KVCTL_NAMES = {
     "backup": "c/onfig= t/oken-file= j/son p/refix= s/napshot= w/ithout-quorum",
     "cert": "d/ays= n/ew-ca r/etire-ca f/orce",
     "node add": "d/ry-run y/es n/o-wait f/orce r/eplication-factor=",
-    "token create": "r/ole= p/refix= s/3 f/rom-env",
+    "token create": "r/ole= p/refix+ s/3 f/rom-env",
     "watch": "n/ull i/nitial-gap sc/an p/aths se/ttle=",
 }
 MOUNT_OPTIONS = """uid=0 gid=4294967294 umask=777 max_threads=16384 attr_timeout=0 timeout=0.001 timeout=600 writeback=0
@@ -83,8 +83,10 @@ def test_kvfs_refuses_a_bad_mount_option(option):
 def test_kvctl_resolves_abbreviations():
     for command, names in KVCTL_NAMES.items():
         for entry in names.split():
-            for spelling, name in spellings(entry.rstrip("=")):
-                if entry.endswith("="):
+            for spelling, name in spellings(entry.rstrip("=+")):
+                if entry.endswith("+"):  # it may be repeated
+                    assert run(KVCTL, *command.split(), f"--{spelling}", "a", f"--{name}=b", "--v")[::2] == (0, "")
+                elif entry.endswith("="):
                     code, out, err = run(KVCTL, *command.split(), f"--{spelling}=a", f"--{name}", "b", "--v")
                     assert (code, out) == (2, "") and f"--{name} is given twice" in err
                 else:

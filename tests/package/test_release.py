@@ -203,7 +203,7 @@ def run_tests_with(unpacked, *words):
 
 def test_the_programs_pass_the_default_run_and_open_older_stores(unpacked):
     scripts = [f"tests/{test}" for test in plan.DEFAULT if test.endswith(".py")]
-    with_hiredis = f"tests/compat/test_fixtures.py::test_the_stores_open_whole[{LATEST.name}-redis]"
+    with_hiredis = f"tests/compat/test_redis_fixtures.py::test_the_stores_open_whole[{LATEST.name}-redis]"
     run_tests_with(unpacked, "-m", "not soak", *scripts, with_hiredis, OTHER_ROCKSDB)
 
 
