@@ -2,6 +2,7 @@
 
 With one node each round is one HTTP request, and the mounts that are measured have no timers (costs.py). So the counts
 are exact. A mount prepares writes ahead once it has seen a series, so the first few of some operations cost more."""
+# Needs real time: the kernel's caches expire by the true clock, and slow calls then need more.
 import fcntl
 import itertools
 import os

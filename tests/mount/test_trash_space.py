@@ -40,6 +40,7 @@ def fill_trash(cluster, mount, n_files, contents):
 
 
 def promise_with_trash(cluster, mount, least_mib):
+    cluster.wait("trash-copy")
     soon(lambda: held(cluster) > least_mib * MIB, True, 60)
     raw = shutil.disk_usage(cluster.inside(1, "")).free
     soon(lambda: shutil.disk_usage(mount.path).total - shutil.disk_usage(mount.path).used > raw + least_mib * MIB, True)

@@ -2,6 +2,7 @@
 
 Rounds are counted as in test_costs.py: with one node each is one message, and the mount has no timers.
 Messages that are sent ahead are not awaited, and go out with only some of the operations."""
+# Needs real time: the kernel's caches expire by the true clock, and slow calls then need more.
 import errno
 import os
 import statistics
