@@ -44,7 +44,7 @@ int cluster_scan_expiry(struct cluster *c, const struct expiry_rules *rules, str
                         struct waiter *w, struct err *why);
 /*
  * Notes the version that the scan's own deletion of one name has given a linked file, and the last
- * change before that. Otherwise the deletion would restart the age of the other names. Never blocks.
+ * change before that. Otherwise that would restart the age of the other names. Never blocks.
  */
 void expiry_scan_note_unlink(struct expiry_scan *s, uint64_t group, struct ballot version,
                              int64_t changed_s);

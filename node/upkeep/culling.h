@@ -18,8 +18,8 @@ struct culling {
 
 /*
  * Deletes those of scan->due that are still due by these rules, and gives their directories
- * the present time. Uses up that list, and adds to the counts. Blocks. Returns 0, or -errno if no further page is worth
- * trying.
+ * the present time. Uses up that list, and adds to the counts. Blocks. Returns 0, or -errno if no
+ * further page is worth trying.
  */
 int culling_run(struct culling *c, const struct expiry_rules *rules, struct expiry_scan *scan,
                 struct err *why);
