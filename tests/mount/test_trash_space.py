@@ -39,8 +39,12 @@ def fill_trash(cluster, mount, n_files, contents):
     assert not summary(cluster)["nodes_omitting_contents"]
 
 
+def states_of_copying(cluster):
+    return {task["state"] for i in cluster.procs for task in cluster.status(i)["tasks"] if task["name"] == "trash-copy"}
+
+
 def promise_with_trash(cluster, mount, least_mib):
-    cluster.wait("trash-copy")
+    soon(lambda: states_of_copying(cluster), {"idle"}, 60)  # held() writes, which would slow it down
     soon(lambda: held(cluster) > least_mib * MIB, True, 60)
     raw = shutil.disk_usage(cluster.inside(1, "")).free
     soon(lambda: shutil.disk_usage(mount.path).total - shutil.disk_usage(mount.path).used > raw + least_mib * MIB, True)
