@@ -18,6 +18,8 @@ from kvtest import flip_bit, need_programs, wait_until
 pytestmark = pytest.mark.root
 
 LATER_BATCH = "/2/1"  # in the target of restic's first round for the second batch
+# With these, a run during a restore has not shrunk by half, which would also keep the backup.
+BALLAST = {f"ballast/{i:03}": b"ballast" for i in range(50)}
 
 
 @pytest.fixture
@@ -43,7 +45,7 @@ def await_key(cluster, key):
 @pytest.mark.parametrize("signum", [signal.SIGHUP, signal.SIGKILL])
 def test_a_restore_that_is_interrupted_while_it_downloads_keeps_its_backup(cluster, repository, proxy, signum):
     files = team()
-    backup = back_up(cluster, repository, files)
+    backup = back_up(cluster, repository, files | BALLAST)
     delete(cluster, "team/")
     with proxy.held(cluster, "restore", "--path=team", at=LATER_BATCH) as restore:
         await_key(cluster, "team/001")
@@ -56,7 +58,7 @@ def test_a_restore_that_is_interrupted_while_it_downloads_keeps_its_backup(clust
 
     assert "stays for an unfinished restore" in repository.offsite(cluster, "run", "--keep=last=1").stderr
     repository.offsite(cluster, "restore", "--path=team/", "--overwrite")
-    assert (stored(cluster), unfinished_restores(cluster)) == ({**files, "other": b"other"}, {})
+    assert (stored(cluster), unfinished_restores(cluster)) == ({**files, **BALLAST, "other": b"other"}, {})
     assert backup in repository.json(cluster, "run", "--keep=last=1")["removed"]
 
 
@@ -74,7 +76,7 @@ def test_a_restore_that_is_interrupted_while_it_imports_can_be_given_up(cluster,
 
 
 def test_a_run_and_its_prune_go_on_beside_a_restore(cluster, repository, proxy):
-    files = team(size=50_000)
+    files = team(size=50_000) | BALLAST
     put(cluster, {f"team/{i:03}-doomed": random.randbytes(200_000) for i in range(40)})
     doomed = back_up(cluster, repository, files)
     for i in range(40):
