@@ -8,7 +8,7 @@ import pytest
 from clusters.clocks import ClockedCluster
 from clusters.keys import list_keys
 from kvctl import backup, kvctl, restore, run
-from kvtest import soon, wait_until
+from kvtest import mount_metric, soon, wait_until
 
 DAY = 86400
 
@@ -190,6 +190,7 @@ def test_a_write_behind_mount_keeps_what_it_has_just_written(cluster, make_mount
         (ci / name).write_text("old")
     kvctl(cluster, "expire", "set", "ci", "100d")
     pass_days(cluster, 5)
+    wait_until(lambda: mount_metric(ci.parent, "kvfs_clock_skew_seconds") < -4 * DAY, 30, "the mount knows the date")
     (ci / "rewritten").write_text("new")
     kvctl(cluster, "expire", "set", "ci", "3d", "--yes")
     cluster.wait("lifecycle")
