@@ -28,7 +28,7 @@ UPGRADES = tuple(f"compat/test_{name}.py"
 ARM64_PACKAGE = "package/test_arm64.py"
 DOWNLOAD = "package/test_release.py"  # it packages the last release too
 BUILD_RELEASE = "env", "PYTHONPATH=tests/lib", "python3", "tests/compat/release.py"
-ON_REQUEST = ANALYZER, ARM64_PACKAGE, "package/test_container.py"
+ON_REQUEST = ANALYZER, ARM64_PACKAGE, "package/test_container.py", "mount/test_parity_faults.py"
 # No real timeout decides these, so they run in the spare lane of the pool.
 COMPUTING = "sim/*", "whole/*", "fuzz/*", "lint/lint", "lint/tidy", "lint/layers", ANALYZER
 # They need only the packages of `deps.sh test`, so they run while CI installs the others.
@@ -165,7 +165,7 @@ def on_platform(name, patterns=MOUNT_SUITE, **variables):
     if name.startswith("debian-"):
         return Phase(name, in_chroot(name.removeprefix("debian-"), "-Dc_args=-D_FORTIFY_SOURCE=3"),  # as on Ubuntu
                      (*DEFAULT, *patterns, "s3/*", "node/test_protocol_abuse.py", *ROCKSDB_FORMATS),
-                     ("s3/test_clients.py",), with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK))
+                     ("s3/test_clients.py", *ON_REQUEST), with_variables(PYTEST_ADDOPTS=WITHOUT_SOAK))
     if name.startswith("linux-"):
         return Phase(name, PLAIN, patterns, variables=with_variables(EXPLORE_SEQUENCES=3), jobs=2, slowdown=10,
                      wrapper=(f"{ROOT}/tests/platform/kernel.sh", name.removeprefix("linux-")))
