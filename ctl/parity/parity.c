@@ -220,7 +220,7 @@ const struct command parity_on_command = {
     .summary = "Store settled data as shards of half the size.",
     .details =
         "Any two shards rebuild a block, so two lost disks of three then lose data. It needs "
-        "three or more replicas, and all nodes up, with the disk store and --fsync always.",
+        "three or more replicas, and all nodes up. They must use RocksDB, and sync each write.",
     .example = "--after 1d",
     .manual = MANUAL "#turning-it-on",
     .options = {{.name = "after",

@@ -102,7 +102,9 @@ with Claims() as t, tempfile.TemporaryDirectory() as tmp:
         assert {"status", "token create"} < set(commands), commands
         common = flags(usage("kvctl"))
         for command in commands:
-            entries = [e for e in man_entries("kvctl") if f"{e} ".startswith(f"{command} ")]
+            longer = tuple(f"{other} " for other in commands if other.startswith(f"{command} "))
+            entries = [e for e in man_entries("kvctl")
+                       if f"{e} ".startswith(f"{command} ") and not f"{e} ".startswith(longer)]
             assert entries, f"kvctl.1 lacks {command}"
             own = flags(usage(f"kvctl {command}")) - common
             eq(flags(" ".join(entries)), own, command)
