@@ -10,6 +10,7 @@ import pathlib
 import re
 import statistics
 
+import platforms
 from clusters.costs import PausableCluster, TimelessMount, check_costs, check_waste, costs_of, entered
 from host.users import failure
 from kvtest import Claims, eq, following, metric, mount_metric, requests_sent, soon
@@ -138,7 +139,10 @@ def count_removals(status_files, directory, remove, rounds, messages):
 def count_calls(status_files, directory):
     """The kernel asks for the attributes that it checks, and after those again for security.capability."""
     (directory / "first").touch()
-    for what, operation, calls in ("create", write, 6), ("overwrite", write, 6), ("read", read, 5), ("reread", read, 4):
+    # Without FUSE_STATX_MODDIR, which 7.3 has and 6.18 lacks, Linux forgets a directory's mode at each new entry.
+    create_calls = 6 if platforms.KERNEL >= (7, 2) else 7
+    for what, operation, calls in (("create", write, create_calls), ("overwrite", write, 6), ("read", read, 5),
+                                   ("reread", read, 4)):
         with t.claim(f"FUSE calls of {what}: {calls}"):
             costs = calls_of(status_files, directory, operation)
             eq(statistics.mode(costs), calls)
