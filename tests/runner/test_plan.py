@@ -71,6 +71,8 @@ def test_each_run_of_the_undivided_ci_belongs_to_a_tier_or_repeats_one_under_asa
         variables = with_one_seed(old_variables)
         if name == "plain" and plan.matches(test, ("fuzz/*", *plan.UPGRADES, plan.DOWNLOAD)):
             continue  # that build had no fuzzers, and that plan does not know of newer tests with a release's programs
+        if test == "mount/test_parity_faults.py":
+            continue  # it is newer too, and has cases only for the soak
         if name == "upgrade":  # from 0.7.0 then, and from the previous release now
             variables = plan.FIXED_SEEDS
         is_repeat = name == "plain" and plan.matches(test, ("unit/*", *plan.SHORT)) and f"asan/{test}" in first
