@@ -35,7 +35,8 @@ COMPUTING = "sim/*", "whole/*", "fuzz/*", "lint/lint", "lint/tidy", "lint/layers
 SELF_CONTAINED = "sim/*", FIRST_SEEDS, MORE_SEEDS
 # How many of them run at a time, and nothing else. The clients of the fault run never wait: on a share of the
 # processors, a round takes as long as its timeouts. The calls of the cases must be quicker than the change feed.
-ALONE = {FAULT_RUN: 1, CASES: 2}
+# The rolling upgrade checks its data beside such clients, so it takes ten times as long on a share.
+ALONE = {FAULT_RUN: 1, CASES: 2, "compat/test_upgrade.py": 1}
 MOUNT_SUITE = "mount/*", CASES, EXPLORER
 
 
