@@ -241,15 +241,17 @@ def test_a_late_change_of_a_moved_or_closed_file_is_reported_and_exposes_nothing
     assert readable_by_all(other) == []
 
 
-def test_an_idle_mount_that_has_run_find_recalls_nothing(cluster, a, mount):
-    for i, j in itertools.product(range(8), range(4)):
-        cluster.http("PUT", f"/kv/top/tree/{i}/{j}", b"v")
+def test_an_idle_mount_that_has_run_find_recalls_nothing(a, mount, make_mount):
+    with make_mount() as writer:  # a client that still runs would store the directories' times at any moment
+        for i, j in itertools.product(range(8), range(4)):
+            (directory := writer.path / f"top/tree/{i}").mkdir(parents=True, exist_ok=True)
+            (directory / str(j)).write_bytes(b"v")
     subprocess.run(["find", following(mount).path, "-ls"], check=True, stdout=subprocess.DEVNULL)
     shutil.rmtree(hold(a, "top") / "tree")
     barrier(a.path)
     (a.path / "flag").touch()
     soon(lambda: "flag" in os.listdir(mount.path), True)
-    assert unstored(a)["n_recalls"] == 0 and holds(a, "top")
+    assert unstored(a)["recalled_by"] == [] and holds(a, "top")
 
 
 def test_a_token_with_a_prefix_suffices_on_five_nodes(make_cluster):

@@ -38,9 +38,10 @@ def holder(make_mount):
 
 
 @pytest.fixture
-def cached(cluster, make_mount):
+def cached(make_mount):
     """A directory that the holder knows to be empty, without having sealed any name in it."""
-    cluster.http("PUT", "/kv/top/d/", b"")
+    with make_mount() as maker:  # a node would store the parent's time at any moment, and recall
+        (maker.path / "top/d").mkdir()
     directory = hold(make_mount("exclusive", *BEHIND)) / "d"
     assert os.listdir(directory) == []
     return directory
@@ -85,19 +86,19 @@ def test_mounts_with_one_option_each_may_overlap(make_mount):
 @pytest.mark.parametrize("key", ["f", "f/"], ids=["file", "directory"])
 def test_a_late_creation_gives_way_and_is_kept(cluster, cached, key):
     (cached / "f").write_text("mine")
-    with cluster.mounts[0].frozen():
+    with cluster.mounts[-1].frozen():
         cluster.http("PUT", f"/kv/top/d/{key}", b"late" if key == "f" else b"")
     barrier(cached)
     assert (cached / "f").read_bytes() == cluster.http("GET", "/kv/top/d/f").body == b"mine"
     copy, = cached.glob("f.conflict-*")
     assert copy.read_text() == "late" if key == "f" else copy.is_dir()
-    assert [conflict["key"] for conflict in unstored(cluster.mounts[0])["conflicts"]] == [f"top/d/{key}"]
+    assert [conflict["key"] for conflict in unstored(cluster.mounts[-1])["conflicts"]] == [f"top/d/{key}"]
 
 
 def test_a_late_mkdir_does_not_open_a_private_directory(cluster, cached, make_mount):
-    other = make_mount()
-    (hold(cluster.mounts[0]) / "d/private").mkdir(0o700)
-    with cluster.mounts[0].frozen():
+    holder, other = cluster.mounts[-1], make_mount()
+    (hold(holder) / "d/private").mkdir(0o700)
+    with holder.frozen():
         (other.path / "top/d/private").mkdir(0o755)
     barrier(cached)
     assert (make_mount().path / "top/d/private").stat().st_mode & 0o777 == 0o700
