@@ -13,6 +13,8 @@
 #define LOOK_US 5000000U  /* at the date, and at who scans */
 #define IDLE_US 60000000U /* a store that fails looks like one without rules */
 #define RETRY_US 1000000U
+#define REST_IF_BUSY 4U /* times the duration of a page */
+#define PROBE_SHARE 8U  /* otherwise it pauses for this part of it, to see clients arrive */
 
 static bool is_scanner(struct lifecycle *l)
 {
@@ -172,10 +174,22 @@ static void end_scan(struct lifecycle *l, int err, const struct err *why)
                          log_quote(prefix.data, prefix.len), (err < 0 ? why : &c->failure)->msg);
 }
 
+/* Its own deletions keep the replica busy, so only the last pause shows what clients do. */
+static uint64_t begin_pause(struct lifecycle *l, struct load_mark page_begun)
+{
+    bool was_busy = load_was_busy(l->paused, page_begun);
+    uint64_t page_us;
+
+    l->paused = replica_mark_load(l->replica);
+    page_us = l->paused.at_us - page_begun.at_us;
+    return was_busy ? REST_IF_BUSY * page_us : page_us / PROBE_SHARE;
+}
+
 /* A rule that was removed must not delete another page, so each with work reads them again. */
 static int scan_page(struct lifecycle *l, struct bg_step *step)
 {
-    uint64_t begun_us = l->clock->mono_us(l->clock), n_before = l->culling.n_deleted;
+    struct load_mark begun = replica_mark_load(l->replica);
+    uint64_t n_before = l->culling.n_deleted;
     struct err why = {};
     int err = cluster_scan_expiry(l->cluster, &l->rules, &l->scan, l->waiter, &why);
 
@@ -188,8 +202,8 @@ static int scan_page(struct lifecycle *l, struct bg_step *step)
     step->n_done += l->culling.n_deleted - n_before;
     if (err < 0 || l->scan.is_over)
         end_scan(l, err, &why);
-    else if (replica_is_busy(l->replica))
-        step->pause_us = l->clock->mono_us(l->clock) - begun_us;
+    else
+        step->pause_us = begin_pause(l, begun);
     return BG_UNCHANGED;
 }
 

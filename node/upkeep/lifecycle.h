@@ -13,12 +13,11 @@
 #include "node/replica/tables/pass_request.h"
 #include "node/upkeep/culling.h"
 
-/* The owner sets the first five, which are borrowed, and zeroes the rest. */
+/* The owner sets the first four, which are borrowed, and zeroes the rest. */
 struct lifecycle {
     struct replica *replica;
     struct cluster *cluster;
     struct waiter *waiter;
-    struct clock *clock;
     unsigned self;
     struct pass_request request;
 
@@ -30,6 +29,7 @@ struct lifecycle {
     uint64_t day;              /* of the last round */
     bool is_round_due;         /* before the next day */
     struct id_map done;        /* by the digests of a prefix's rules */
+    struct load_mark paused;   /* after the last page */
     struct expiry_scan scan;
     uint64_t digest; /* of that prefix */
     struct culling culling;

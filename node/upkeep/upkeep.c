@@ -775,8 +775,8 @@ int upkeep_start(struct upkeep *up, struct cluster *cluster)
     up->trash = (struct trash_task){up->replica, cluster, up->waiters[TRASH],
                                     .clock = up->opts.clock};
     up->sharder.asker = (struct asker){up->replica, cluster, up->waiters[PARITY]};
-    up->lifecycle = (struct lifecycle){up->replica, cluster, up->waiters[LIFECYCLE], up->opts.clock,
-                                       .self = up->opts.self};
+    up->lifecycle =
+        (struct lifecycle){up->replica, cluster, up->waiters[LIFECYCLE], .self = up->opts.self};
     up->quota_sync.opts = (struct quota_sync_opts){
         up->replica, cluster, up->waiters[QUOTAS], up->opts.clock, up->opts.self, reindex, up};
     up->snapshot_tasks = snapshot_tasks_new(&snapshot_opts);

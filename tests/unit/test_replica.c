@@ -1049,6 +1049,26 @@ static void two_pages_of_a_long_listing_make_a_replica_busy(void **state)
     assert_true(replica_is_busy(f->r));
 }
 
+static void a_pause_shows_clients_but_neither_earlier_work_nor_its_stragglers(void **state)
+{
+    struct rig *f = *state;
+    struct message m = rig_message(f, MSG_READ, "k");
+    struct load_mark paused, resumed;
+
+    for (unsigned i = 0; i < 2 * LOAD_BUSY_REQUESTS; i++)
+        assert_int_equal(ask(f, &m), ANS_STATE);
+    assert_true(replica_is_busy(f->r));
+    paused = replica_mark_load(f->r);
+    for (unsigned i = 0; i <= LOAD_STRAGGLERS; i++) {
+        assert_false(load_was_busy(paused, replica_mark_load(f->r)));
+        assert_int_equal(ask(f, &m), ANS_STATE);
+    }
+    resumed = replica_mark_load(f->r);
+    assert_true(load_was_busy(paused, resumed));
+    resumed.at_us += LOAD_WINDOW_US;
+    assert_false(load_was_busy(paused, resumed));
+}
+
 static void a_listing_continues_after_a_group_that_was_listed(void **state)
 {
     struct rig *f = *state;
@@ -1255,6 +1275,7 @@ int main(void)
         TEST(a_walk_over_a_group_of_dead_keys_ends_when_nobody_waits_for_it_any_more),
         TEST(a_listing_continues_after_a_group_that_was_listed),
         TEST(two_pages_of_a_long_listing_make_a_replica_busy),
+        TEST(a_pause_shows_clients_but_neither_earlier_work_nor_its_stragglers),
         TEST(a_page_ends_early_when_it_becomes_long),
         TEST(peek_finds_the_first_live_key_below_or_tells_of_the_dead),
         TEST(each_deletion_in_a_dead_group_changes_its_digest),

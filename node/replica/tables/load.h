@@ -7,6 +7,7 @@
 
 #define LOAD_BUSY_REQUESTS 32U /* within the window */
 #define LOAD_WINDOW_US 1000000U
+#define LOAD_STRAGGLERS 8U /* requests that may arrive after a majority has answered them */
 
 struct load {
     _Atomic unsigned n_requests;
@@ -44,6 +45,25 @@ static inline void load_note(struct load *l, struct clock *clock, const struct m
 static inline bool load_is_busy(const struct load *l, struct clock *clock)
 {
     return clock->mono_us(clock) < l->busy_until_us;
+}
+
+/* Work whose own requests count must judge the load by its pauses. This is the start of one. */
+struct load_mark {
+    unsigned n_requests;
+    uint64_t at_us;
+};
+
+static inline struct load_mark load_mark(const struct load *l, struct clock *clock)
+{
+    return (struct load_mark){l->n_requests, clock->mono_us(clock)};
+}
+
+static inline bool load_was_busy(struct load_mark from, struct load_mark to)
+{
+    uint64_t n = to.n_requests - from.n_requests;
+
+    return n > LOAD_STRAGGLERS &&
+           n * LOAD_WINDOW_US >= LOAD_BUSY_REQUESTS * (to.at_us - from.at_us);
 }
 
 #endif
