@@ -2,6 +2,6 @@
 #ifndef KVFS_COMMON_PROTO_VERSION_H
 #define KVFS_COMMON_PROTO_VERSION_H
 
-#define KVFS_VERSION "0.11.0"
+#define KVFS_VERSION "0.12.0"
 
 #endif
