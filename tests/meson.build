@@ -95,8 +95,8 @@ foreach entry : scripts.stdout().split()
   endif
   how = {
     'suite': suite,
-    # These sit through outages, or build an earlier release or the Debian package.
-    'timeout': {'apps': 900, 'cases': 900, 'compat': 900, 'package': 3600}.get(suite, name == 'nemesis' ? 900 : 600),
+    # The longest scripts take 900 s on a slow machine, beside five others. Some build the Debian package.
+    'timeout': suite == 'package' ? 3600 : 1500,
   }
   if suite == 'whole'
     how += {'depends': sim_whole}
