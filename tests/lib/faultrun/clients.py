@@ -388,8 +388,13 @@ class FileClient(Client):
         op = self.begin(history, "get", "none")
         with self.doing(op, ENOENT="ok"):
             with open(path, "rb", buffering=0) as f:
+                opened = os.fstat(f.fileno())
                 data = f.readall()
-            self.ended(op, "ok", tokens_of(data))
+                # "A reader that races with the overwrite may read a mix of both versions."
+                was_overwritten = (os.pread(f.fileno(), len(data), 0) != data
+                                   and os.fstat(f.fileno()).st_ctime_ns != opened.st_ctime_ns)
+            if not was_overwritten:
+                self.ended(op, "ok", tokens_of(data))
 
     def write(self, op, key, fd, any_size=False):
         """Writes a new value and closes the file. any_size: the kernel may split it, and write-back store a part."""
