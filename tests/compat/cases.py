@@ -1,7 +1,7 @@
 """Decorators that run a test for the rows of the table of releases, as its argument `release`."""
 import pytest
 
-from release import LATEST, RELEASES
+from release import PREVIOUS, RELEASES
 
 
 def with_data_of(condition, stores=None):
@@ -19,4 +19,4 @@ def with_data_of(condition, stores=None):
 
 
 # For tests that build the release. Programs work beside only that one.
-with_previous_release = with_data_of(lambda release: release is LATEST)
+with_previous_release = with_data_of(lambda release: release is PREVIOUS)

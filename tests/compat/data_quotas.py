@@ -1,4 +1,5 @@
 """What 0.4 can store beyond data_links.py: quotas, CORS rules and a write-behind journal."""
+import functools
 import os
 
 import dataset
@@ -7,7 +8,7 @@ from data_links import Links
 from kvctl import kvctl, run
 from kvtest import Threads, eq, soon, wait_until
 from host.users import failure
-from features.writebehind import barrier
+from features.writebehind import barrier, peek
 
 QUOTA = "limited/"
 ORIGIN = "https://app.example.org"
@@ -33,8 +34,12 @@ class Quotas(Links):
             soon(lambda: describe_quotas(c)[QUOTA]["bytes"], 900)
             return {**expected, "quotas": describe_quotas(c)}
 
+    def deferring_mount(self, c, name, options):
+        return c.old_mount(name, options)
+
     def interrupt(self, c, expected):
-        assert abandon_batch(c, c.old_mount, "behind"), "the mount finished its batch; try again"
+        is_unfinished = abandon_batch(c, functools.partial(self.deferring_mount, c), "behind")
+        assert is_unfinished, "the mount finished its batch; try again"
 
     def start_fixture(self, c):
         c.start(1)  # alone, it cannot replay anything
@@ -103,10 +108,10 @@ def abandon_batch(c, mount_with, tree):
     Returns False if the kill came too late."""
     mount = change_tree(c, mount_with, tree)
     flushing = Threads(1, lambda _: failure(barrier, mount.path))
-    wait_until(lambda: c.http("HEAD", f"/kv/{tree}/last/").status == 200, 60, "the batch is committed", interval_s=0)
+    wait_until(lambda: peek(c, f"{tree}/last/") is not None, 60, "the batch is committed", interval_s=0)
     mount.kill9()
     flushing.join()
-    return c.http("HEAD", f"/kv/{tree}/deleted").status == 200
+    return peek(c, f"{tree}/deleted") is not None
 
 
 def check_batch(c, tree):

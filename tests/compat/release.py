@@ -1,9 +1,10 @@
-"""release.py - the table of releases, from which this suite takes its cases. As a program, it builds the latest."""
+"""release.py - the table of releases, which gives this suite its cases. As a program, it builds the previous one."""
 import contextlib
 import dataclasses
 import fcntl
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 
@@ -13,9 +14,12 @@ import doubts
 import jobs
 import other_rocksdb
 import repositories
+import retention
+import sharded
 import tree_changes
 import wide_rings
 from archive import run
+from data_delegations import Delegations
 from data_format1 import MissedDeletes
 from data_links import DueKey
 from data_quotas import KilledNodes, Quotas
@@ -80,8 +84,18 @@ RELEASES = (
     Release("0.10.0", "2ede1ab1", 3, Tenancies(), extras=(bundles, repositories, jobs)),
     Release("0.11.0", "eacfc2b1", 3, StampedDirectories(),
             extras=(bundles, repositories, jobs, compressed, tree_changes)),
+    Release("0.12.0", "174ea732", 3, Delegations(), extras=(bundles, repositories, jobs, sharded, retention)),
 )
-LATEST = RELEASES[-1]
+
+
+def number_in_header(name):
+    """Returns RELEASE_THIS or RELEASE_PREVIOUS as the name of a release."""
+    header = (ROOT / "common/proto/release.h").read_text()
+    return "{}.{}.0".format(*re.search(rf"define {name} RELEASE\((\d+), (\d+)\)", header).groups())
+
+
+# The one beside which the programs work. The latest takes its place once release.h is raised.
+PREVIOUS, = (release for release in RELEASES if release.name == number_in_header("RELEASE_PREVIOUS"))
 
 
 def in_history(commit):
@@ -91,4 +105,4 @@ def in_history(commit):
 
 if __name__ == "__main__":  # the runner builds before any test starts
     with contextlib.suppress(Skip):
-        LATEST.build()
+        PREVIOUS.build()

@@ -1,6 +1,4 @@
-"""sharded.py - three stores with shards in use, retired ones, and a pack that waits to be sharded.
-
-As a program, it writes the fixture with the present build. No release has parity yet."""
+"""sharded.py - three stores with shards in use, retired ones, and a pack that waits to be sharded."""
 import contextlib
 import hashlib
 
@@ -12,7 +10,7 @@ from features.parity import MIB, SHORT_LEASE, figures, store_sharded, turn_on
 from kvctl import kvctl
 from kvtest import wait_until
 
-COMMIT, STORE, PORT = "unreleased", "sharded", 32550
+STORE, PORT = "sharded", 32550
 
 
 def value(name, size):
@@ -26,14 +24,14 @@ WAITING = {"young": value("young", MIB)}
 
 
 @contextlib.contextmanager
-def cluster():
+def cluster(old_build=None):
     """It has not started."""
-    with fixed_ports(PORT), mixed.Mixed(None, n=3, base_port=PORT, args=SHORT_LEASE, start=False) as c:
+    with fixed_ports(PORT), mixed.Mixed(old_build, n=3, base_port=PORT, args=SHORT_LEASE, start=False) as c:
         yield c
 
 
-def write():
-    with cluster() as c:
+def write(release):
+    with cluster(release.build()) as c, c.old_kvctl():
         c.start()
         kvctl(c, "trash", "off")
         store_sharded(c, SHARDED | RETIRED)
@@ -44,8 +42,4 @@ def write():
         delete(c, *RETIRED)
         wait_until(lambda: figures(c)["retired_bytes"] > MIB, 60, "two nodes have retired their shards")
         c.kill9()
-        archive.save(c, COMMIT, STORE)
-
-
-if __name__ == "__main__":
-    write()
+        archive.save(c, release.commit, STORE)

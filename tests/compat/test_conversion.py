@@ -14,7 +14,7 @@ from clusters import elastic
 from features import wire
 from kvctl import kvctl
 from kvtest import ROOT, need_fuse
-from release import RELEASES
+from release import RELEASES, number_in_header
 
 WIDE = with_data_of(lambda release: wide_rings in release.extras, stores=lambda _: mixed.CLUSTERS)
 
@@ -92,11 +92,12 @@ def test_a_program_of_an_old_format_is_refused_and_logged_once(make_cluster, fra
 
 
 def test_the_programs_know_which_release_is_the_previous_one():
-    header = (ROOT / "common/proto/release.h").read_text()
-    this, previous = (tuple(map(int, re.search(rf"define RELEASE_{name} RELEASE\((\d+), (\d+)\)", header).groups()))
-                      for name in ("THIS", "PREVIOUS"))
-    version = re.search(r'KVFS_VERSION "(\d+)\.(\d+)', (ROOT / "common/proto/version.h").read_text()).groups()
-    before, latest = (tuple(map(int, release.name.split(".")[:2])) for release in RELEASES[-2:])
+    def numbers(name):
+        return tuple(map(int, name.split(".")[:2]))
+
+    this, previous = (numbers(number_in_header(f"RELEASE_{name}")) for name in ("THIS", "PREVIOUS"))
+    version = re.search(r'KVFS_VERSION "(.*)"', (ROOT / "common/proto/version.h").read_text())[1]
+    before, latest = (numbers(release.name) for release in RELEASES[-2:])
     # A release joins this suite first, and both numbers are raised afterwards.
     assert latest == previous < this or (before, latest) == (previous, this)
-    assert tuple(map(int, version)) in (previous, this)
+    assert numbers(version) in (previous, this)

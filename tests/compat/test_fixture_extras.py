@@ -6,6 +6,7 @@ import pytest
 import archive
 import bundles
 import doubts
+import retention
 import tree_changes
 from cases import with_data_of
 from kvctl import kvctl
@@ -44,3 +45,13 @@ def test_a_mark_of_doubt_is_obeyed(release, mark):
 @with_data_of(lambda release: tree_changes in release.extras)
 def test_deletions_stay_known_and_a_copy_resumes(release):
     tree_changes.check(release)
+
+
+@with_data_of(lambda release: retention in release.extras)
+def test_the_trash_the_expiry_rules_and_the_credentials_still_hold(release):
+    retention.check_store(release)
+
+
+@with_data_of(lambda release: retention in release.extras)
+def test_a_backup_brings_the_trashs_policy_and_the_expiry_rules(make_cluster, release):
+    retention.check_backup(release, make_cluster(n=1, rf=1))

@@ -1,17 +1,18 @@
 """Sharded stores open whole. The previous release refuses them, and its clients keep working."""
 import archive
 import sharded
-from cases import with_previous_release
+from cases import with_data_of, with_previous_release
 from features.parity import (MIB, figures, random_files, settle, store_sharded, total, turn_on, wait_released,
                              wrong_keys)
 from kvctl import kvctl
 from mixed import Mixed
 
 
-def test_the_fixture_opens_whole():
+@with_data_of(lambda release: sharded in release.extras)
+def test_the_fixture_opens_whole(release):
     files = sharded.SHARDED | sharded.WAITING
     with sharded.cluster() as c:
-        archive.restore(c, sharded.COMMIT, sharded.STORE)
+        archive.restore(c, release.commit, sharded.STORE)
         c.start(1, 2)
         assert wrong_keys(c, files) == []
         assert figures(c)["after_s"] > 86400 and figures(c)["retired_bytes"] > MIB

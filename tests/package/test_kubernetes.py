@@ -17,7 +17,7 @@ from kube_machines import ADDRESSES, NODES, RUNTIME, find_programs, kubernetes, 
 from kube_user import LIMIT_S, User, expect
 from clusters.machines import Machines
 from pod_image import POSTGRES
-from release import LATEST
+from release import PREVIOUS
 
 pytestmark = pytest.mark.root
 
@@ -349,7 +349,7 @@ def test_an_upgrade_from_the_last_release_disturbs_no_pod(user, db):
     def lines(claim):
         return int(user.inside("a", f"stat -c %s /{claim}/log"))
 
-    old, claims = package_of(LATEST.commit), {"once": "ReadWriteOnce", "many": "ReadWriteMany"}
+    old, claims = package_of(PREVIOUS.commit), {"once": "ReadWriteOnce", "many": "ReadWriteMany"}
     for name in "kv1", "w1", "w2":
         for file in old, csi_package(old):
             shutil.copy(file, user.machines[name].root / "opt")

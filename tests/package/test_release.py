@@ -18,7 +18,7 @@ from containers import run
 from kvtest import BUILD, ROOT, eq, need_fuse, need_programs, need_root, unavailable
 from minimal import System
 from mixed import Mixed
-from release import LATEST
+from release import PREVIOUS
 from sources import version
 
 pytestmark = pytest.mark.root
@@ -74,7 +74,7 @@ def unpacked(new, tmp_path_factory):
 @pytest.fixture(scope="module")
 def old(tmp_path_factory):
     """The last release's packages, as built on Debian 12, with OLD_LIBRARIES."""
-    directory = repack(LATEST.build(*(f"csi/{name}" for name in CSI_PROGRAMS)), tmp_path_factory.mktemp("old"))
+    directory = repack(PREVIOUS.build(*(f"csi/{name}" for name in CSI_PROGRAMS)), tmp_path_factory.mktemp("old"))
     with System("12", tmp_path_factory.mktemp("system")) as system:
         system.sh(f"cd /tmp; apt-get download {OLD_LIBRARIES}")
         for package in system.root.glob("tmp/*.deb"):
@@ -95,7 +95,7 @@ class Site(Mixed):
     """Node 1 and a mount run the programs that the system has installed. The other nodes run the last release."""
 
     def __init__(self, system, **kw):
-        super().__init__(LATEST.build(), start=False, **kw)
+        super().__init__(PREVIOUS.build(), start=False, **kw)
         self.system, self.mounted = system, types.SimpleNamespace(path=system.root / "mnt/kv")
         self.data_dir(1).symlink_to(system.root / "var/lib/kvfs/node-1")
 
@@ -113,7 +113,7 @@ class Site(Mixed):
         self.start()
         dataset.populate(self)
         self.mount_in_system()
-        eq(self.versions(), [LATEST.name] * 2)
+        eq(self.versions(), [PREVIOUS.name] * 2)
         dataset.check_files(self.mounted, expected := dataset.describe(self))
         return expected
 
@@ -203,7 +203,7 @@ def run_tests_with(unpacked, *words):
 
 def test_the_programs_pass_the_default_run_and_open_older_stores(unpacked):
     scripts = [f"tests/{test}" for test in plan.DEFAULT if test.endswith(".py")]
-    with_hiredis = f"tests/compat/test_redis_fixtures.py::test_the_stores_open_whole[{LATEST.name}-redis]"
+    with_hiredis = f"tests/compat/test_redis_fixtures.py::test_the_stores_open_whole[{PREVIOUS.name}-redis]"
     run_tests_with(unpacked, "-m", "not soak", *scripts, with_hiredis, OTHER_ROCKSDB)
 
 
@@ -220,7 +220,7 @@ def test_the_package_upgrades_the_last_release(system, make_cluster):
     expected = site.fill()
 
     # Until the version is raised, apt does not take the new package for a later one.
-    forced = "--reinstall --allow-downgrades" if version() == LATEST.name else ""
+    forced = "--reinstall --allow-downgrades" if version() == PREVIOUS.name else ""
     system.sh(f"apt-get install --autoremove {forced} /new/*.deb")
     assert not re.search("librocksdb|libhiredis|libisal|libprotobuf", system.sh("ldconfig -p"))
     system.sh("kvfs --reload /mnt/kv")

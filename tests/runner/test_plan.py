@@ -127,7 +127,7 @@ def test_the_parts_of_the_seeds_leave_none_out():
 def test_a_version_that_is_no_release_yet_needs_both_tiers(monkeypatch):
     assert list(sources.releases().items()) == [(known.name, known.commit) for known in release.RELEASES]
     assert subprocess.check_output([kvtest.KVNODE, "--version"], text=True).split()[1] == sources.version()
-    for version, tier in (release.LATEST.name, "1"), ("99.0.0", "both"):
+    for version, tier in (release.RELEASES[-1].name, "1"), ("99.0.0", "both"):
         monkeypatch.setattr(sources, "version", lambda version=version: version)
         assert tiers.due() == tier
 
