@@ -93,10 +93,11 @@ foreach entry : scripts.stdout().split()
   if suite == 'csi' and not have_csi
     continue
   endif
+  # Those that sit through outages, or build an earlier release or the Debian package, get longer.
+  timeout = {'apps': 900, 'cases': 900, 'compat': 900, 'package': 3600}.get(suite, 600)
   how = {
     'suite': suite,
-    # The longest scripts take 900 s on a slow machine, beside five others. Some build the Debian package.
-    'timeout': suite == 'package' ? 3600 : 1500,
+    'timeout': {'nemesis': 900, 'page_files': 1200, 'small_mounts': 1200}.get(name, timeout),
   }
   if suite == 'whole'
     how += {'depends': sim_whole}
