@@ -251,7 +251,7 @@ def test_an_idle_mount_that_has_run_find_recalls_nothing(a, mount, make_mount):
     barrier(a.path)
     (a.path / "flag").touch()
     soon(lambda: "flag" in os.listdir(mount.path), True)
-    assert unstored(a)["recalled_by"] == [] and holds(a, "top")
+    assert (unstored(a)["n_recalls"], unstored(a)["recalled_by"]) == (0, []) and holds(a, "top")
 
 
 def test_a_token_with_a_prefix_suffices_on_five_nodes(make_cluster):
