@@ -371,7 +371,7 @@ static int run_restore(struct ctl *ctl, struct err *err)
         rc = explain_no_match(&r);
     /* Last, because the saved keys may exceed a quota. */
     if (rc == 0 && r.load.selection.prefix.len == 0 && r.load.mode == LOAD_STORE)
-        r.load.applied = settings_restore(ctl->cluster, &r.settings);
+        r.load.applied = settings_restore(ctl, &r.settings);
     if (fd >= 0)
         close(fd);
     if (rc == 0)

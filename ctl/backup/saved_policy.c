@@ -8,6 +8,9 @@
 #include "common/proto/trash/policy.h"
 #include "ctl/base/output.h"
 #include "ctl/base/path.h"
+#include "ctl/status/uptake.h"
+
+#define SAVED_SERIAL (TRASH_SERIAL_OF_NEW + 1)
 
 static int encode(struct buf *out, struct trash_policy p)
 {
@@ -18,7 +21,7 @@ static int encode(struct buf *out, struct trash_policy p)
     for (struct cursor c = cursor_of(p.rules); trash_rule_next(&c, &rule);)
         if (rule.until_us == TRASH_FOR_EVER)
             trash_rule_add(&exclusions, rule);
-    p.serial = TRASH_SERIAL_OF_NEW + 1;
+    p.serial = SAVED_SERIAL;
     p.horizon_us = TRASH_POLICY_OF_NEW.horizon_us;
     p.rules = buf_span(&exclusions);
     if (p.mode == TRASH_OFF || p.rules.len > 0 ||
@@ -56,14 +59,26 @@ static int set_first(void *saved, const struct record *cur, struct value value, 
     return record_is_live(cur) ? -EEXIST : value_copy(*(struct span *)saved, &next->value);
 }
 
-int saved_policy_restore(struct cluster *c, struct span saved)
+static void await_nodes(struct ctl *ctl)
+{
+    struct survey s = {};
+    struct err why;
+
+    if (uptake_await_policy(ctl, SAVED_SERIAL, false, &s, &why) < 0)
+        output_warn("the trash's settings are stored, but may not apply yet: %s", why.msg);
+    survey_fini(&s);
+}
+
+int saved_policy_restore(struct ctl *ctl, struct span saved)
 {
     struct write_args args = {.key = TRASH_POLICY_KEY, .edit = set_first, .ctx = &saved};
     struct write_result res = {0};
-    int rc = cluster_check_trash(c, &(struct err){0});
+    int rc = cluster_check_trash(ctl->cluster, &(struct err){0});
 
     if (rc == 0)
-        rc = cluster_write(c, &args, NULL, &res);
+        rc = cluster_write(ctl->cluster, &args, NULL, &res);
+    if (rc == 0)
+        await_nodes(ctl);
     write_result_fini(&res);
     return rc;
 }

@@ -2,9 +2,9 @@
 #ifndef KVFS_CTL_BACKUP_SETTINGS_H
 #define KVFS_CTL_BACKUP_SETTINGS_H
 
-#include "common/cluster/cluster.h"
 #include "common/proto/snapshot/catalog.h"
 #include "common/proto/usage/usage_table.h"
+#include "ctl/base/connection.h"
 
 /* {0} is none. */
 struct settings {
@@ -39,8 +39,8 @@ static inline size_t settings_n_applied(const struct settings_outcome *o)
 /*
  * Applies the quotas if the cluster has never had any, and likewise each other setting: an old
  * limit could stop writers, and the others delete snapshots or files, or empty the trash.
- * Names on stderr what still differs. Blocks.
+ * Names on stderr what still differs. Blocks until the nodes apply them.
  */
-struct settings_outcome settings_restore(struct cluster *c, struct settings *saved);
+struct settings_outcome settings_restore(struct ctl *ctl, struct settings *saved);
 
 #endif

@@ -10,7 +10,7 @@
 #include "ctl/base/polling.h"
 #include "ctl/status/parity_summary.h"
 #include "ctl/status/survey.h"
-#include "ctl/wait/passes.h"
+#include "ctl/status/passes.h"
 
 #define MANUAL "parity.md"
 #define AFTER_S_MAX (10 * 365 * 86400)

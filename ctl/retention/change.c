@@ -9,9 +9,8 @@
 #include "common/cluster/cluster_trash.h"
 #include "ctl/base/output.h"
 #include "ctl/base/path.h"
-#include "ctl/base/polling.h"
 #include "ctl/status/trash_summary.h"
-#include "ctl/wait/passes.h"
+#include "ctl/status/uptake.h"
 
 /* Other clients date their removals by their own reading of the cluster's time. */
 #define CLOCK_MARGIN_US 100000U
@@ -161,44 +160,6 @@ static int store_change(struct ctl *ctl, struct edit *e, struct err *err)
 
 /* --- waiting --- */
 
-struct waiting {
-    struct ctl *ctl;
-    struct survey *survey;
-    uint64_t serial;
-    bool awaits_passes;
-    struct pass passes[LAYOUT_NODES_MAX];
-};
-
-/* The request for a pass also makes the node read the policy at once. */
-static int look_at_node(struct waiting *w, unsigned node, struct err *err)
-{
-    const struct survey *s = w->survey;
-    bool has_applied = s->reports[node].trash.serial >= w->serial;
-    bool was_served = w->passes[node].state == PASS_SERVED;
-    int rc;
-
-    if (has_applied && (was_served || !w->awaits_passes))
-        return 0;
-    rc = pass_follow(&w->passes[node], w->ctl, ctl_address(w->ctl, s->layout, node), "trash", err);
-    if (rc < 0 && rc != -EAGAIN)
-        return err_wrap(err, rc, "%s", s->layout->nodes[node].id);
-    return err_set(err, -EAGAIN, "%s %s", s->layout->nodes[node].id,
-                   has_applied ? "is erasing" : "has yet to apply the change");
-}
-
-static int look(void *arg, struct err *err)
-{
-    struct waiting *w = arg;
-    int rc = survey_take(w->ctl, w->survey, err);
-
-    for (unsigned i = 0; (rc == 0 || rc == -EAGAIN) && i < w->survey->layout->n_nodes; i++) {
-        int node_rc = w->survey->reports[i].state >= STATE_RECOVERING ? look_at_node(w, i, err) : 0;
-
-        rc = node_rc < 0 ? node_rc : rc;
-    }
-    return rc;
-}
-
 static bool is_away(const struct survey *s, unsigned node)
 {
     return s->reports[node].state < STATE_RECOVERING;
@@ -222,14 +183,12 @@ static int make(struct ctl *ctl, const struct policy_change *change, struct surv
                      .now_us = max_u64(time.latest_us, time.now_us) + time.latest_error_us +
                                CLOCK_MARGIN_US};
     bool is_dated = change->kind >= CHANGE_INCLUDE || e.nodes.newest->mode == TRASH_UNDECIDED;
-    struct waiting w = {
-        ctl, s, .awaits_passes = change->kind == CHANGE_EMPTY || change->kind == CHANGE_EXCLUDE};
+    bool erases = change->kind == CHANGE_EMPTY || change->kind == CHANGE_EXCLUDE;
     int rc = store_change(ctl, &e, err);
 
     if (rc < 0)
         return rc;
-    w.serial = e.serial;
-    rc = polling_run(look, &w, POLLING_FOREVER, err);
+    rc = uptake_await_policy(ctl, e.serial, erases, s, err);
     if (rc == 0 && is_dated)
         await_time(ctl, e.now_us + CLOCK_MARGIN_US);
     return rc;

@@ -3,7 +3,7 @@
 #define KVFS_CTL_WAIT_GOALS_H
 
 #include "ctl/status/survey.h"
-#include "ctl/wait/passes.h"
+#include "ctl/status/passes.h"
 
 #define GOAL_DEFAULT "stoppable"
 #define GOAL_NAMES                                                                                 \

@@ -5,9 +5,9 @@ import subprocess
 import pytest
 
 from kvctl import kvctl, run
+from clusters.costs import PausableCluster
 from clusters.secured import SecuredCluster
 from features.trash_space import summary
-from kvtest import soon
 
 
 @pytest.fixture
@@ -54,6 +54,17 @@ def test_a_restore_applies_the_settings_or_names_them(cluster, make_cluster):
     assert settings(new) == own
 
 
+def test_the_settings_apply_when_the_restore_returns(cluster, make_cluster):
+    kvctl(cluster, "trash", "keep", "3d")
+    archive = kvctl(cluster, "backup", "-").stdout
+    new = make_cluster(PausableCluster, n=1, rf=1)
+    new.start()
+    with new.clock_stopped():  # so the node looks for no change by itself
+        kvctl(new, "restore", "-", input=archive)
+        assert summary(new)["keep_s"] == 3 * 86400
+        assert new.http("PUT", "/kv/team/more", b"v").status == 507
+
+
 def test_the_last_node_still_has_the_settings(cluster, make_cluster):
     saved = settings(cluster)
     cluster.kill9(2, 3)
@@ -84,7 +95,7 @@ def test_a_restore_applies_the_trashs_settings_or_names_them(cluster, make_clust
     assert named + b": setting it needs an admin" in said and b"trash exclude cache/" in said
     assert policy(new) != policy(cluster)
     assert restore() == b""
-    soon(lambda: policy(new), policy(cluster))
+    assert policy(new) == policy(cluster)
     assert restore() == b""
 
     kvctl(new, "trash", "keep", "2h")

@@ -20,6 +20,7 @@
 #define SPACE_MIN (1 << 20)
 
 struct restore {
+    struct ctl *ctl;
     struct repository repository;
     struct history history;
     const struct saved_backup *backup;
@@ -217,7 +218,7 @@ static int restore_settings(struct restore *r, struct span text, struct err *err
     int rc = text.len > 0 ? settings_decode(text, &settings) : 0;
 
     if (rc == 0)
-        r->load.applied = settings_restore(r->load.cluster, &settings);
+        r->load.applied = settings_restore(r->ctl, &settings);
     else
         err_set(err, rc, "the keys are restored, but not the quotas and other settings: %s",
                 strerror(-rc));
@@ -321,6 +322,7 @@ static int run_restore(struct ctl *ctl, struct err *err)
         rc = repository_configure(&r.repository, ctl, err);
     if (rc == 0)
         rc = ctl_connect(ctl, err);
+    r.ctl = ctl;
     r.load.cluster = ctl->cluster;
     if (rc == 0)
         rc = gives_up ? give_up(&r, ctl->json, err) : restore(&r, ctl, err);

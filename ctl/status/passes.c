@@ -1,5 +1,5 @@
 /* passes.c - the client of /passes/{task}. */
-#include "ctl/wait/passes.h"
+#include "ctl/status/passes.h"
 
 #include <errno.h>
 #include <jansson.h>

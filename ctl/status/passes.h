@@ -1,6 +1,6 @@
 /* passes.h - asks a node for a pass of a background task, and follows that request. */
-#ifndef KVFS_CTL_WAIT_PASSES_H
-#define KVFS_CTL_WAIT_PASSES_H
+#ifndef KVFS_CTL_STATUS_PASSES_H
+#define KVFS_CTL_STATUS_PASSES_H
 
 #include "ctl/base/connection.h"
 
