@@ -36,6 +36,7 @@ def flushed(name):
 
 def directory(name):
     """Returns a delegated directory in the write-behind mount, and in the ordinary one."""
+    subprocess.run([KVFS, "--sync", other], check=True)  # or it stores directories' times at any moment, and recalls
     return hold(m, name), other / "team" / name
 
 
@@ -274,7 +275,7 @@ def conflicts():
 
     with t.claim("so with an overwrite against a PUT; and a deletion of a rival's version is left out"):
         copy_of("created").unlink()
-        (hold(m, "rivals") / "created").write_bytes(b"ours again")
+        (directory("rivals")[0] / "created").write_bytes(b"ours again")
         (here / "bystander").unlink()
         with m.frozen():
             for name in "created", "bystander":
@@ -291,7 +292,7 @@ def conflicts():
         assert "team/rivals/bystander" in m.log(), m.log()
 
     with t.claim("unstored files survive when another mount moves their directory"):
-        (hold(m, "rivals/dir") / "f").write_bytes(b"kept")
+        (directory("rivals/dir")[0] / "f").write_bytes(b"kept")
         with m.frozen():
             (there / "dir").rename(there / "moved")
         assert failure(barrier, top) in (None, "ESTALE")
