@@ -113,19 +113,21 @@ struct judge {
     struct err *why;
 };
 
-static bool is_old(const struct judge *j, const struct record *rec, uint32_t days)
+static bool is_old(const struct judge *j, const struct record *rec, const struct expiry_rule *rule)
 {
-    return age_is_reached(days, expiry_scan_last_change_s(j->scan, rec), &j->rules->past, j->now);
+    return expiry_rule_is_due(rule, expiry_scan_last_change_s(j->scan, rec), &j->rules->past,
+                              j->now);
 }
 
 /* 1, also for an absent key; 0, also for a damaged one; or -errno. */
-static int is_key_old(const struct judge *j, const struct read_args *args, uint32_t days)
+static int is_key_old(const struct judge *j, const struct read_args *args,
+                      const struct expiry_rule *rule)
 {
     struct read_result res = {};
     int ret = explain(j->why, cluster_read(j->cluster, args, j->waiter, &res), &res.why);
 
     if (ret == 0)
-        ret = !record_is_live(&res.rec.rec) || is_old(j, &res.rec.rec, days);
+        ret = !record_is_live(&res.rec.rec) || is_old(j, &res.rec.rec, rule);
     read_result_fini(&res);
     return ret == -EBADMSG ? 0 : ret;
 }
@@ -158,10 +160,11 @@ static bool may_have_log(const struct judge *j, struct span key)
 }
 
 /* Commits change only the log, so an old database may be in use. 1, 0 or -errno. */
-static int is_database_old(const struct judge *j, struct span database, uint32_t days)
+static int is_database_old(const struct judge *j, struct span database,
+                           const struct expiry_rule *rule)
 {
     struct buf log = {};
-    int ret = is_key_old(j, &(struct read_args){.key = database}, days);
+    int ret = is_key_old(j, &(struct read_args){.key = database}, rule);
 
     for (size_t i = 0; ret == 1 && i < N_SQLITE_SUFFIXES; i++) {
         buf_set(&log, database);
@@ -169,7 +172,7 @@ static int is_database_old(const struct judge *j, struct span database, uint32_t
         if (log.err < 0)
             ret = err_set(j->why, log.err, "out of memory");
         else if (log.len <= KEY_LEN_MAX)
-            ret = is_key_old(j, &(struct read_args){.key = buf_span(&log)}, days);
+            ret = is_key_old(j, &(struct read_args){.key = buf_span(&log)}, rule);
     }
     buf_fini(&log);
     return ret;
@@ -188,15 +191,16 @@ static int is_due(const struct judge *j, const struct entry *e)
     struct span database = database_of_log(e->key);
     int ret = 1;
 
-    if ((e->flags & ENTRY_DAMAGED) || !expiry_rules_find(j->rules->list, e->key, &rule) ||
-        !is_old(j, &shown, rule.days))
+    if ((e->flags & ENTRY_DAMAGED) ||
+        !expiry_rules_find(j->rules->list, e->key, day_reached(j->now), &rule) ||
+        !is_old(j, &shown, &rule))
         return 0;
     /* A listing describes the file of a hard link, which a directory's move leaves as it is. */
     if (e->home.len > 0)
-        ret = is_key_old(j, &(struct read_args){.key = e->key, .raw = true}, rule.days);
+        ret = is_key_old(j, &(struct read_args){.key = e->key, .raw = true}, &rule);
     if (ret == 1 && may_have_log(j, e->key))
-        ret = is_database_old(j, e->key, rule.days);
-    return ret == 1 && database.len > 0 ? is_database_old(j, database, rule.days) : ret;
+        ret = is_database_old(j, e->key, &rule);
+    return ret == 1 && database.len > 0 ? is_database_old(j, database, &rule) : ret;
 }
 
 static int take_page(struct judge *j)

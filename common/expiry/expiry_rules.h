@@ -11,6 +11,7 @@
 #include "common/proto/key_class.h"
 
 #define EXPIRY_DAYS_MAX 36500U
+#define EXPIRY_DATE_MAX 106650U /* the end of 2261; times in nanoseconds end soon after */
 #define EXPIRY_ID_LEN_MAX 255U
 /* A bucket's limits leave room for other buckets. The first is S3's. */
 #define EXPIRY_BUCKET_RULES_MAX 1000U
@@ -20,7 +21,8 @@
 struct expiry_rule {
     struct span prefix;  /* of keys; it has a slash */
     struct span id;      /* S3's name for the rule */
-    uint32_t days;       /* 0: it deletes no file */
+    uint32_t days;       /* the age at which it deletes, or else ... */
+    uint32_t date;       /* ... the day from which any age will do. Both 0: it deletes no file */
     uint32_t abort_days; /* only to be shown: --s3-upload-ttl ends unfinished uploads by then */
     bool is_disabled;
     bool has_bare_prefix; /* S3's older form, without a Filter, which a client wants back */
@@ -28,8 +30,21 @@ struct expiry_rule {
 
 static inline bool expiry_rule_deletes(const struct expiry_rule *r)
 {
-    return !r->is_disabled && r->days > 0;
+    return !r->is_disabled && (r->days > 0 || r->date > 0);
 }
+
+/* Returns the day on which the rule deletes a file that last changed then. */
+uint64_t expiry_rule_due_day(const struct expiry_rule *r, int64_t changed_s,
+                             const struct corrections *past, struct time_reading now);
+/* True if the time is known, and that day has surely begun. */
+bool expiry_rule_is_due(const struct expiry_rule *r, int64_t changed_s,
+                        const struct corrections *past, struct time_reading now);
+
+struct expiry_term {
+    char text[sizeof("from 2030-01-31")];
+};
+/* Returns "30d", or the date as above; "-" if it has neither. */
+struct expiry_term expiry_rule_term(const struct expiry_rule *r);
 
 /* Appends a rule to a list. One without an id gets one. */
 void expiry_rule_add(struct buf *list, const struct expiry_rule *rule);
@@ -57,8 +72,8 @@ struct expiry_change {
 int expiry_rules_change(const struct expiry_rules *rules, const struct expiry_change *change,
                         struct buf *value, struct err *why);
 
-/* Finds the rule that deletes the key first. False: none does. */
-bool expiry_rules_find(struct span list, struct span key, struct expiry_rule *out);
+/* Finds the rule that deletes the key at the lowest age on this day. False: none does. */
+bool expiry_rules_find(struct span list, struct span key, uint64_t day, struct expiry_rule *out);
 /*
  * Returns the first prefix with a rule that deletes, after all keys that begin with `after`. It
  * borrows from the list. An empty `after` is the beginning, and an empty result the end.

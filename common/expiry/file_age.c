@@ -67,8 +67,8 @@ static uint64_t corrected_s(uint64_t changed_s, struct time_correction c)
     return min_u64(changed_s + c.len_us / US_PER_S + 1, end_s);
 }
 
-bool age_is_reached(uint32_t days, int64_t changed_s, const struct corrections *past,
-                    struct time_reading now)
+uint64_t age_first_day(uint32_t days, int64_t changed_s, const struct corrections *past,
+                       struct time_reading now)
 {
     uint64_t latest_s = changed_s > 0 ? (uint64_t)changed_s : 0;
     struct corrections known = *past;
@@ -76,6 +76,5 @@ bool age_is_reached(uint32_t days, int64_t changed_s, const struct corrections *
     (void)corrections_add(&known, now.correction);
     for (unsigned i = 0; i < known.n; i++)
         latest_s = corrected_s(latest_s, known.all[i]);
-    return age_is_known(now) &&
-           latest_s / DAY_S + days < time_surely_reached_us(now) / US_PER_S / DAY_S;
+    return latest_s / DAY_S + days + 1;
 }

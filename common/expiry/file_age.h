@@ -34,8 +34,14 @@ static inline bool age_is_certain(struct time_reading now)
     return age_is_known(now) && !now.is_provisional;
 }
 
-/* True from the first midnight UTC that is surely over `days` after a change with this date. */
-bool age_is_reached(uint32_t days, int64_t changed_s, const struct corrections *past,
-                    struct time_reading now);
+/* Returns the day that has surely begun. Days count from 1970, in UTC. */
+static inline uint64_t day_reached(struct time_reading now)
+{
+    return time_surely_reached_us(now) / 1000000 / DAY_S;
+}
+
+/* Returns the first day that begins surely over `days` after a change with this date. */
+uint64_t age_first_day(uint32_t days, int64_t changed_s, const struct corrections *past,
+                       struct time_reading now);
 
 #endif

@@ -2,7 +2,6 @@
 #include "ctl/backup/saved_rules.h"
 
 #include <errno.h>
-#include <inttypes.h>
 
 #include "common/cluster/cluster_trash.h"
 #include "common/expiry/cluster_expiry.h"
@@ -31,7 +30,7 @@ static bool has_rule(struct span list, const struct expiry_rule *wanted)
     struct expiry_rule rule;
 
     for (struct cursor c = cursor_of(list); expiry_rule_next(&c, &rule);)
-        if (expiry_rule_deletes(&rule) && rule.days == wanted->days &&
+        if (expiry_rule_deletes(&rule) && rule.days == wanted->days && rule.date == wanted->date &&
             span_eq(rule.prefix, wanted->prefix))
             return true;
     return false;
@@ -45,8 +44,8 @@ size_t saved_rules_warn(struct span saved, struct span own, const char *reason)
     for (struct cursor c = cursor_of(saved); expiry_rule_next(&c, &rule);) {
         if (!expiry_rule_deletes(&rule) || has_rule(own, &rule))
             continue;
-        output_warn("left out the expiry rule %.*s %" PRIu32 "d: %s", (int)rule.prefix.len,
-                    rule.prefix.data, rule.days, reason);
+        output_warn("left out the expiry rule %.*s %s: %s", (int)rule.prefix.len, rule.prefix.data,
+                    expiry_rule_term(&rule).text, reason);
         n++;
     }
     return n;

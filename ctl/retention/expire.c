@@ -5,6 +5,7 @@
 #include "common/base/quantity.h"
 #include "common/cluster/cluster_trash.h"
 #include "common/cluster/holders.h"
+#include "common/cluster/peers.h"
 #include "common/expiry/cluster_expiry.h"
 #include "common/proto/attrs/marker.h"
 #include "ctl/base/operand.h"
@@ -95,6 +96,8 @@ static void add_json(struct json *j, const struct expiry_rule *r)
     field_flag(j, "enabled", !r->is_disabled);
     if (r->days > 0)
         field_number(j, "days", r->days);
+    if (r->date > 0)
+        peers_json_wall(j, "date", (uint64_t)r->date * DAY_S * 1000000);
     if (r->abort_days > 0)
         field_number(j, "abort_days", r->abort_days);
     json_end(j, '}');
@@ -103,10 +106,7 @@ static void add_json(struct json *j, const struct expiry_rule *r)
 static void add_row(struct table *t, const struct expiry_rule *r)
 {
     table_cell(t, "%.*s", (int)r->prefix.len, r->prefix.data);
-    if (r->days > 0)
-        table_cell(t, "%" PRIu32 "d", r->days);
-    else
-        table_cell(t, "-");
+    table_cell(t, "%s", expiry_rule_term(r).text);
     table_cell(t, "%s", r->is_disabled ? "disabled" : "enabled");
     table_cell(t, "%.*s", (int)r->id.len, r->id.data);
 }
@@ -190,21 +190,23 @@ static int count_due(struct ctl *ctl, const struct expiry_rules *rules, struct e
     return rc;
 }
 
-/* A shorter rule further up goes on deleting, whatever this one says. */
+/* A rule further up that is due sooner goes on deleting, whatever this one says. */
 static int check_others(struct ctl *ctl, const struct expiry_rule *rule, struct corrections *past,
                         struct err *err)
 {
     struct buf list = {};
     struct expiry_rule other;
     int rc = read_rules(ctl, &list, past, err);
+    uint64_t last_day = rc == 0 ? day_reached(cluster_now(ctl->cluster)) + rule->days : 0;
 
     for (struct cursor c = cursor_of(buf_span(&list)); rc == 0 && expiry_rule_next(&c, &other);)
-        if (expiry_rule_deletes(&other) && other.days < rule->days &&
+        if (expiry_rule_deletes(&other) && other.days < rule->days && other.date <= last_day &&
             other.prefix.len < rule->prefix.len && span_has_prefix(rule->prefix, other.prefix))
             rc = err_set(err, -EEXIST,
-                         "the rule of %.*s deletes these files after %" PRIu32
-                         "d already, and the shorter age wins; remove that rule first",
-                         (int)other.prefix.len, other.prefix.data, other.days);
+                         "the rule of %.*s deletes these files %s%s already, and the shorter age "
+                         "wins; remove that rule first",
+                         (int)other.prefix.len, other.prefix.data, other.days > 0 ? "after " : "",
+                         expiry_rule_term(&other).text);
     buf_fini(&list);
     return rc;
 }
@@ -339,9 +341,10 @@ static int run_remove(struct ctl *ctl, struct err *err)
         rc = print_rules(ctl, buf_span(&list));
     else if (rc == 0)
         output_line("Removed the rule of %.*s", (int)prefix.len, prefix.data);
-    if (rc == 0 && expiry_rules_find(buf_span(&list), prefix, &other))
-        output_warn("the rule of %.*s still deletes its files, after %" PRIu32 "d",
-                    (int)other.prefix.len, other.prefix.data, other.days);
+    if (rc == 0 && expiry_rules_find(buf_span(&list), prefix, EXPIRY_DATE_MAX, &other))
+        output_warn("the rule of %.*s still deletes its files, %s%s", (int)other.prefix.len,
+                    other.prefix.data, other.days > 0 ? "after " : "",
+                    expiry_rule_term(&other).text);
     buf_fini(&list);
     return rc;
 }

@@ -8,6 +8,7 @@
 #include "node/routes/key_moves.h"
 #include "node/s3/core/append_only.h"
 #include "node/s3/core/calls.h"
+#include "node/s3/core/known_rules.h"
 #include "node/s3/core/operation.h"
 #include "node/s3/core/store.h"
 #include "node/s3/ops/operations.h"
@@ -46,11 +47,16 @@ static enum key_request request_of(const struct s3_operation *op)
     return strcmp(op->method, "DELETE") == 0 ? REQUEST_DELETION : REQUEST_OTHER;
 }
 
-static void run(struct s3_request *rq)
+static void check_moves(struct s3_request *rq)
 {
     if (rq->name.target == TARGET_OBJECT)
         key_moves_collect(rq->service, request_of(rq->op), rq->name.key, &rq->moves.check);
     s3_await_moves(rq, append_only_run);
+}
+
+static void run(struct s3_request *rq)
+{
+    known_rules_require(rq, check_moves);
 }
 
 static void finish_upload(struct s3_request *rq)

@@ -18,6 +18,7 @@
 #include "node/s3/auth.h"
 #include "node/s3/body.h"
 #include "node/s3/core/bucket.h"
+#include "node/s3/core/known_rules.h"
 #include "node/s3/core/multipart.h"
 #include "node/s3/core/origin.h"
 #include "node/s3/core/walk.h"
@@ -306,9 +307,10 @@ int s3_new(struct service *service, const struct s3_opts *opts, struct s3 **out)
     *s3 = (struct s3){.opts = *opts,
                       .service = service,
                       .buckets = known_buckets_new(),
+                      .rules = known_rules_new(service),
                       .clear_dirs = known_dirs_new()};
     (void)gethostname(s3->hostname, sizeof(s3->hostname) - 1);
-    err = s3->buckets == NULL || s3->clear_dirs == NULL
+    err = s3->buckets == NULL || s3->rules == NULL || s3->clear_dirs == NULL
               ? -ENOMEM
               : workers_new(N_WORKERS, "kv-s3", &s3->workers);
     if (err < 0)
@@ -324,6 +326,7 @@ void s3_free(struct s3 *s3)
         return;
     workers_free(s3->workers);
     known_buckets_free(s3->buckets);
+    known_rules_free(s3->rules);
     known_dirs_free(s3->clear_dirs);
     free(s3);
 }

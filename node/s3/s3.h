@@ -15,7 +15,7 @@
 
 /* Borrows the service and the strings. 0, -ENOMEM, -EAGAIN. */
 int s3_new(struct service *service, const struct s3_opts *opts, struct s3 **out);
-void s3_free(struct s3 *s3); /* after server_close(); accepts NULL */
+void s3_free(struct s3 *s3); /* after cluster_stop() and server_close(); accepts NULL */
 /* Sets the handler and the form of errors. */
 void s3_serve(struct s3 *s3, struct server_opts *opts);
 

@@ -44,7 +44,7 @@ static int edit(void *ctx, const struct record *cur, struct value cur_value, str
     v->group = cur->links.group;
     v->changed_s = expiry_scan_last_change_s(v->scan, cur);
     if (!record_is_live(cur) || !age_is_certain(now) ||
-        !age_is_reached(v->rule.days, v->changed_s, v->past, now))
+        !expiry_rule_is_due(&v->rule, v->changed_s, v->past, now))
         return NOT_DUE;
     next->rec = (struct record){.flags = RECORD_TOMBSTONE, .mtime_ns = now_ns, .ctime_ns = now_ns};
     next->by = actor_of_expiry_rule(v->rule.prefix);
@@ -119,6 +119,7 @@ static int choose(struct batch *b, const struct expiry_rules *rules, struct span
                   struct err *why)
 {
     struct holders holders = {b->culling->cluster, .prefix = buf_span(&b->scan->prefix)};
+    uint64_t today = day_reached(cluster_now(b->culling->cluster));
     struct id_map groups = {};
     int err = 0;
 
@@ -126,7 +127,7 @@ static int choose(struct batch *b, const struct expiry_rules *rules, struct span
         struct victim v = {.past = &rules->past, .scan = b->scan, .key = cursor_bytes16(&c)};
 
         if (postpone(b, &groups, v.key, cursor_u64(&c)) ||
-            !expiry_rules_find(rules->list, v.key, &v.rule))
+            !expiry_rules_find(rules->list, v.key, today, &v.rule))
             continue;
         err = holders_check_key(&holders, v.key, why);
         if (err == -EBUSY) {

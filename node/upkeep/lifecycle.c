@@ -89,7 +89,7 @@ static int begin_round(struct lifecycle *l, struct ballot version, struct bg_ste
 {
     int err = follow_rules(l, version, &step->why);
     struct time_reading now = cluster_now(l->cluster);
-    uint64_t day = time_surely_reached_us(now) / 1000000 / DAY_S;
+    uint64_t day = day_reached(now);
 
     if (err < 0)
         return fail(step, err);
@@ -130,7 +130,7 @@ static uint64_t digest_of_rules(struct span list, struct span prefix)
 
     for (struct cursor c = cursor_of(list); expiry_rule_next(&c, &rule);)
         if (expiry_rule_deletes(&rule) && span_has_prefix(rule.prefix, prefix))
-            digest += hash_fmix64(hash_xxh3(rule.prefix) + rule.days);
+            digest += hash_fmix64(hash_xxh3(rule.prefix) + rule.days + ((uint64_t)rule.date << 32));
     return digest | 1U;
 }
 

@@ -17,7 +17,7 @@ static void check_prefixes(struct span list)
         for (struct span at = {}; (at = expiry_rules_next_prefix(list, at)).len > 0;)
             n_scans += span_has_prefix(rule.prefix, at);
         CLAIM(n_scans == 1);
-        CLAIM(expiry_rules_find(list, rule.prefix, &first) && first.days <= rule.days);
+        CLAIM(expiry_rules_find(list, rule.prefix, rule.date, &first) && first.days <= rule.days);
     }
 }
 
@@ -35,7 +35,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     check_prefixes(rules.list);
     CLAIM(expiry_rules_change(&rules, &(struct expiry_change){}, &value, nullptr) == -EALREADY);
     CLAIM(expiry_rules_decode(buf_span(&value), &again) == 0 && span_eq(again.list, rules.list));
-    if (age_is_reached(1, changed_s, &rules.past, now))
+    if (expiry_rule_is_due(&(struct expiry_rule){.days = 1}, changed_s, &rules.past, now))
         CLAIM(changed_s + DAY_S < (int64_t)(now_us / 1000000));
     buf_fini(&value);
     return 0;

@@ -6,6 +6,8 @@ from kvctl import kvctl, run
 
 ENABLED = "<Status>Enabled</Status>"
 MONTH = "<Expiration><Days>30</Days></Expiration>"
+BAD_DATES = ("", "2030-01-01", "2030-01-01T00:00:01Z", "2030-01-01T00:00:00+01:00", "2030-02-30T00:00:00Z",
+             "1970-01-01T00:00:00Z", "0001-01-01T00:00:00Z", "2262-01-01T00:00:00Z", "2030-01-01T00:00:00Z" * 9)
 
 
 @pytest.fixture
@@ -32,6 +34,10 @@ def ages(cluster):
 def abort_after(days):
     return (f"<AbortIncompleteMultipartUpload><DaysAfterInitiation>{days}</DaysAfterInitiation>"
             "</AbortIncompleteMultipartUpload>")
+
+
+def on(date):
+    return f"<Expiration><Date>{date}</Date></Expiration>"
 
 
 def test_each_absent_setting_has_its_own_code(s3):
@@ -69,6 +75,17 @@ def test_rules_come_back_as_they_were_set_and_kvctl_shares_them(cluster, s3):
     assert ages(cluster) == {"box-2/ci/": 14}
 
 
+def test_a_date_comes_back_and_kvctl_knows_it(cluster, s3):
+    s3.store("box/sub/x")
+    assert put_rules(s3, f"<Filter/>{ENABLED}{on('2017-09-27T02:00:00+02:00')}").status == 200
+    assert texts(s3.get("box", lifecycle=""), "Rule/Expiration/Date") == ["2017-09-27T00:00:00.000Z"]
+    assert run(cluster, "expire", "list")["rules"][0]["date"].startswith("2017-09-27T00:00:00")
+    assert "from 2017-09-27" in kvctl(cluster, "expire", "list", text=True).stdout
+    assert "from 2017-09-27" in kvctl(cluster, "expire", "set", "box/sub", "9d", code=1, text=True).stderr
+    assert put_rules(s3, f"<Filter/>{ENABLED}{on('2261-12-31T00:00:00Z')}").status == 200
+    kvctl(cluster, "expire", "set", "box/sub", "9d")
+
+
 def test_a_rule_that_would_not_be_honoured_changes_nothing(cluster, s3):
     good = f"<ID>good</ID><Filter><Prefix>tmp/</Prefix></Filter>{ENABLED}{MONTH}"
     tag = "<Tag><Key>a</Key><Value>b</Value></Tag>"
@@ -78,7 +95,9 @@ def test_a_rule_that_would_not_be_honoured_changes_nothing(cluster, s3):
         (f"<Filter><And><Prefix>a</Prefix>{tag}</And></Filter>{ENABLED}{MONTH}", 501, "NotImplemented"),
         (f"<Filter><ObjectSizeGreaterThan>1</ObjectSizeGreaterThan></Filter>{ENABLED}{MONTH}", 501, "NotImplemented"),
         (f"<Filter><prefix>a</prefix></Filter>{ENABLED}{MONTH}", 501, "NotImplemented"),
-        (f"<Filter/>{ENABLED}<Expiration><Date>2030-01-01T00:00:00Z</Date></Expiration>", 501, "NotImplemented"),
+        *((f"<Filter/>{ENABLED}{on(date)}", 400, "InvalidArgument") for date in BAD_DATES),
+        (f"<Filter/>{ENABLED}<Expiration><Days>1</Days><Date>2030-01-01T00:00:00Z</Date></Expiration>",
+         400, "MalformedXML"),
         (f"<Filter/>{ENABLED}{MONTH}<Transition><Days>1</Days></Transition>", 501, "NotImplemented"),
         (f"<Filter/>{ENABLED}{abort_after(6)}", 501, "NotImplemented"),
         (f"<Filter>tmp/</Filter>{ENABLED}{MONTH}", 400, "MalformedXML"),

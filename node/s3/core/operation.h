@@ -32,6 +32,7 @@ struct s3_operation {
     enum s3_appending appending;
     enum s3_needs needs;
     enum s3_body body;
+    bool tells_expiry; /* its response has x-amz-expiration */
     size_t state_size;
     /* Looks at the header, on the server's thread. May be NULL, as may fini. */
     enum s3_code (*check)(struct s3_request *rq, struct err *why);

@@ -9,6 +9,7 @@
 
 #include <limits.h>
 
+#include "common/base/list.h"
 #include "common/cluster/cluster_move.h"
 #include "common/cluster/s3_terms.h"
 #include "common/expiry/cluster_expiry.h"
@@ -41,6 +42,7 @@ struct s3 {
     struct service *service;
     struct workers *workers; /* for what would hold up an I/O thread */
     struct known_buckets *buckets;
+    struct known_rules *rules;
     struct known_dirs *clear_dirs; /* append_only.c */
 };
 
@@ -51,7 +53,7 @@ enum s3_phase {
     PHASE_RUNNING,
 };
 
-/* The call under way; private to calls.c and each.c. */
+/* The call under way; private to calls.c, each.c and known_rules.c. */
 struct s3_call {
     s3_step *then;
     union {
@@ -127,7 +129,8 @@ struct s3_request {
     uint64_t bucket_asked_us; /* when bucket_require() began */
     s3_step *with_bucket;     /* follows bucket_require() and its like */
     struct walk *walk;
-    struct expiry_edit rules; /* for s3_replace_rules() */
+    struct expiry_edit rules;   /* for s3_replace_rules() */
+    struct list awaiting_rules; /* known_rules.c */
     struct s3_object object;
     struct s3_multipart multipart;
 };

@@ -20,6 +20,7 @@ int store_draft(struct s3_request *rq, const struct record *cur, struct draft *n
 edit_fn store_edit;
 /* After the write: returns the ETag of what was stored. */
 void store_etag(const struct s3_request *rq, char out[ETAG_SIZE]);
+void store_add_expiry(const struct s3_request *rq, struct response *r); /* of the stored object */
 /* Replies to a PUT of data, or to a copy with this root element. */
 s3_step store_reply;
 void store_reply_copied(struct s3_request *rq, const char *root);

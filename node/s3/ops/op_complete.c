@@ -216,6 +216,7 @@ static void reply(struct s3_request *rq)
     char etag[ETAG_SIZE];
 
     store_etag(rq, etag);
+    store_add_expiry(rq, &r);
     xml_begin(&r.text, "CompleteMultipartUploadResult");
     xml_key(&r.text, "Location", rq->name.path, true);
     xml_text(&r.text, "Bucket", rq->name.bucket);
@@ -458,6 +459,7 @@ const struct s3_operation op_complete_upload = {
     .appending = APPENDING_STORES,
     .needs = NEEDS_BUCKET,
     .body = BODY_XML_OF_PARTS,
+    .tells_expiry = true,
     .state_size = sizeof(struct completion),
     .check = multipart_take_id,
     .run = run,

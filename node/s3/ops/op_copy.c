@@ -144,6 +144,7 @@ const struct s3_operation op_copy_object = {
     .role = ROLE_READ_WRITE,
     .appending = APPENDING_STORES,
     .needs = NEEDS_BUCKET,
+    .tells_expiry = true,
     .state_size = sizeof(struct copy),
     .check = check,
     .run = run,

@@ -7,6 +7,7 @@
 #include "node/routes/download.h"
 #include "node/s3/core/bucket.h"
 #include "node/s3/core/calls.h"
+#include "node/s3/core/known_rules.h"
 #include "node/s3/ops/operations.h"
 #include "node/s3/protocol/documents.h"
 #include "node/s3/protocol/metadata.h"
@@ -36,6 +37,7 @@ static void add_headers(const struct get *g, const struct record *rec, const cha
                          span_str(download_policy(&g->download, rec)));
     response_header_span(r, "X-Content-Type-Options", span_str("nosniff"));
     response_header_span(r, "Vary", span_str("Origin"));
+    known_rules_add_header(g->rq, rec, r);
     metadata_to_headers(rec, &g->rq->query, download_default_type(&g->download), r);
 }
 
@@ -174,6 +176,7 @@ const struct s3_operation op_get_object = {
     .target = TARGET_OBJECT,
     .params = "response-* partNumber versionId",
     .role = ROLE_READ_ONLY,
+    .tells_expiry = true,
     .state_size = sizeof(struct get),
     .check = check,
     .run = run,
@@ -185,6 +188,7 @@ const struct s3_operation op_head_object = {
     .target = TARGET_OBJECT,
     .params = "response-* partNumber versionId",
     .role = ROLE_READ_ONLY,
+    .tells_expiry = true,
     .state_size = sizeof(struct get),
     .check = check,
     .run = run,

@@ -33,6 +33,7 @@ const struct s3_operation op_put_object = {
     .appending = APPENDING_STORES,
     .needs = NEEDS_BUCKET,
     .body = BODY_DATA,
+    .tells_expiry = true,
     .check = store_take_headers,
     .run = put_object,
 };
@@ -105,6 +106,7 @@ static void reply_to_form(struct s3_request *rq)
         add_post_response(&r, rq, buf_span(&location), etag);
     response_header_span(&r, "Location", buf_span(&location));
     response_header_span(&r, "ETag", span_str(etag));
+    store_add_expiry(rq, &r);
     integrity_checksum_header(&rq->object.integrity, &r);
     buf_fini(&location);
     s3_reply(rq, &r);
@@ -139,6 +141,7 @@ const struct s3_operation op_post_object = {
     .role = ROLE_READ_WRITE,
     .appending = APPENDING_STORES,
     .body = BODY_DATA,
+    .tells_expiry = true,
     .check = check_form,
     .run = post_object,
 };

@@ -2,14 +2,18 @@
 #include "node/s3/protocol/lifecycle.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
+#include "common/base/date.h"
 #include "common/base/text.h"
 #include "common/text/saved.h"
+#include "node/http/conditions.h"
 #include "node/s3/protocol/xml_read.h"
 #include "node/s3/protocol/xml_write.h"
 
 #define RULE_PATH LIFECYCLE_ROOT "/Rule"
+#define DAY_NS (DAY_S * INT64_C(1000000000))
 
 enum field : unsigned {
     FIELD_ID,
@@ -17,6 +21,7 @@ enum field : unsigned {
     FIELD_PREFIX,
     FIELD_BARE_PREFIX,
     FIELD_DAYS,
+    FIELD_DATE,
     FIELD_ABORT_DAYS,
     FIELD_DELETE_MARKER,
     /* These only hold others. */
@@ -39,6 +44,7 @@ static const struct {
     {"Filter/And/Prefix", FIELD_PREFIX},
     {"Expiration", FIELD_EXPIRATION},
     {"Expiration/Days", FIELD_DAYS},
+    {"Expiration/Date", FIELD_DATE},
     {"Expiration/ExpiredObjectDeleteMarker", FIELD_DELETE_MARKER},
     {"AbortIncompleteMultipartUpload", FIELD_ABORT},
     {"AbortIncompleteMultipartUpload/DaysAfterInitiation", FIELD_ABORT_DAYS},
@@ -70,10 +76,27 @@ static enum s3_code take_days(const char *path, struct span text, uint32_t *out,
     return S3_OK;
 }
 
+/* The first day of 1970 is what programs send for a date that was never set. */
+static enum s3_code take_date(const char *path, struct span word, uint32_t *out, struct err *why)
+{
+    char text[LIST_DATE_LEN];
+    int64_t s;
+
+    if (word.len == 0 || word.len >= sizeof(text) ||
+        snprintf(text, sizeof(text), "%.*s", (int)word.len, word.data) != (int)word.len ||
+        !date_parse(text, &s) || s % DAY_S != 0 || s <= 0 || s / DAY_S > EXPIRY_DATE_MAX)
+        return err_set(why, S3_INVALID_ARGUMENT,
+                       "%s must be a midnight UTC like 2030-01-31T00:00:00Z, after 1970-01-01 and "
+                       "before 2262",
+                       path);
+    *out = (uint32_t)(s / DAY_S);
+    return S3_OK;
+}
+
 static enum s3_code refuse_element(const char *path, struct err *why)
 {
     return err_set(why, S3_NOT_IMPLEMENTED,
-                   "%s is not implemented by kvfs, whose rules expire a prefix after some days",
+                   "%s is not implemented by kvfs, whose rules expire a prefix by age or date",
                    path);
 }
 
@@ -100,6 +123,8 @@ static enum s3_code take_value(struct parser *p, enum field field, const char *p
         return S3_OK;
     case FIELD_DAYS:
         return take_days(path, text, &p->rule.days, why);
+    case FIELD_DATE:
+        return take_date(path, word, &p->rule.date, why);
     case FIELD_ABORT_DAYS:
         return take_days(path, text, &p->rule.abort_days, why);
     case FIELD_DELETE_MARKER:
@@ -142,8 +167,10 @@ static enum s3_code check_rule(const struct parser *p, struct err *why)
         return err_set(why, S3_MALFORMED_XML, "it has no Status");
     if (has(p, FIELD_FILTER) == has(p, FIELD_BARE_PREFIX))
         return err_set(why, S3_MALFORMED_XML, "it needs either a Filter or a Prefix");
-    if (p->rule.days == 0 && p->rule.abort_days == 0)
-        return err_set(why, S3_INVALID_REQUEST, "it has no Days and no DaysAfterInitiation");
+    if (has(p, FIELD_DAYS) && has(p, FIELD_DATE))
+        return err_set(why, S3_MALFORMED_XML, "it has both Days and a Date");
+    if (!has(p, FIELD_DAYS) && !has(p, FIELD_DATE) && !has(p, FIELD_ABORT_DAYS))
+        return err_set(why, S3_INVALID_REQUEST, "it has no Days, Date or DaysAfterInitiation");
     if (p->rule.abort_days > 0 && (uint64_t)p->rule.abort_days * DAY_S < ttl_s)
         return err_set(why, S3_NOT_IMPLEMENTED,
                        "kvfs aborts all unfinished uploads after --s3-upload-ttl, so "
@@ -232,9 +259,44 @@ size_t lifecycle_write(struct buf *out, struct span list, struct span dir)
         buf_add_str(out, r.has_bare_prefix ? "" : "</Filter>");
         xml_text(out, "Status", span_str(r.is_disabled ? "Disabled" : "Enabled"));
         write_days(out, "Expiration", "Days", r.days);
+        if (r.date > 0) {
+            xml_open(out, "Expiration");
+            xml_time(out, "Date", r.date * DAY_NS);
+            xml_close(out, "Expiration");
+        }
         write_days(out, "AbortIncompleteMultipartUpload", "DaysAfterInitiation", r.abort_days);
         xml_close(out, "Rule");
         n++;
     }
     return n;
+}
+
+void lifecycle_header(const struct expiry_rules *rules, struct span key, int64_t changed_s,
+                      struct time_reading now, struct response *r)
+{
+    uint64_t first_day = EXPIRY_DATE_MAX + 1;
+    struct expiry_rule rule;
+    struct span id = {};
+    struct buf value = {};
+    char date[HTTP_DATE_LEN];
+
+    for (struct cursor c = cursor_of(rules->list); expiry_rule_next(&c, &rule);) {
+        uint64_t day = expiry_rule_deletes(&rule) && span_has_prefix(key, rule.prefix)
+                           ? expiry_rule_due_day(&rule, changed_s, &rules->past, now)
+                           : UINT64_MAX;
+
+        if (day < first_day) {
+            first_day = day;
+            id = rule.id;
+        }
+    }
+    if (id.len == 0)
+        return;
+    http_date((int64_t)first_day * DAY_NS, date);
+    buf_addf(&value, "expiry-date=\"%s\", rule-id=\"", date);
+    text_uri_encode(&value, id, SLASHES_KEPT);
+    buf_add_str(&value, "\"");
+    if (value.err == 0)
+        response_header_span(r, "x-amz-expiration", buf_span(&value));
+    buf_fini(&value);
 }

@@ -4,9 +4,9 @@
 #include <jansson.h>
 #include <string.h>
 #include <strings.h>
-#include <time.h>
 
 #include "common/base/base64.h"
+#include "common/base/date.h"
 #include "common/base/minmax.h"
 #include "common/base/text.h"
 
@@ -110,26 +110,14 @@ static enum s3_code check_coverage(const struct evaluation *ev, struct err *why)
     return S3_OK;
 }
 
-static bool take_time(const char *text, int64_t *out)
-{
-    struct tm tm = {0}, zone = {0};
-    const char *end = text != NULL ? strptime(text, "%Y-%m-%dT%H:%M:%S", &tm) : NULL;
-
-    if (end != NULL && *end == '.')
-        end += 1 + strspn(end + 1, "0123456789");
-    end = end != NULL ? strptime(end, "%z", &zone) : NULL;
-    *out = timegm(&tm) - zone.tm_gmtoff;
-    return end != NULL && *end == '\0';
-}
-
 static enum s3_code check_policy(struct evaluation *ev, const json_t *policy, int64_t now_s,
                                  struct err *why)
 {
     const json_t *conditions = json_object_get(policy, "conditions");
+    const char *until = json_string_value(json_object_get(policy, "expiration"));
     int64_t until_s;
 
-    if (!take_time(json_string_value(json_object_get(policy, "expiration")), &until_s) ||
-        !json_is_array(conditions))
+    if (until == NULL || !date_parse(until, &until_s) || !json_is_array(conditions))
         return err_set(why, S3_INVALID_POLICY_DOCUMENT,
                        "a policy needs an expiration like 2030-01-31T12:00:00Z, and conditions");
     if (now_s >= until_s)

@@ -7,10 +7,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "common/base/date.h"
 #include "tests/whole/checks/verdict.h"
 #include "tests/whole/machines/nodes.h"
 #include "tests/whole/report/tally.h"
 #include "tests/whole/report/trace.h"
+#include "tests/whole/trees/requests.h"
 
 #define N_FILES 6U
 #define N_STEPS 4U
@@ -20,7 +22,8 @@
 
 struct ages {
     int64_t passed_us;
-    unsigned days;                /* of the rule; 0: there is none */
+    unsigned days;                /* of the rule, or else ... */
+    uint64_t date_us;             /* ... its date. Both 0: there is none */
     uint64_t written_us[N_FILES]; /* by the true time; 0: it is gone */
 };
 
@@ -56,7 +59,10 @@ static void check_files(struct ages *a)
 
         if (exists || a->written_us[i] == 0)
             continue;
-        REQUIRE(EXPIRY, a->days > 0 && true_us(a) >= a->written_us[i] + a->days * DAY_US,
+        REQUIRE(EXPIRY, true_us(a) >= a->date_us, "a rule has deleted aging/%u before its date", i);
+        REQUIRE(EXPIRY,
+                (a->days > 0 || a->date_us > 0) &&
+                    true_us(a) >= a->written_us[i] + a->days * DAY_US,
                 "a rule of %u days has deleted aging/%u after %" PRIu64 " s", a->days, i,
                 (true_us(a) - a->written_us[i]) / VT_S);
         a->written_us[i] = 0;
@@ -148,8 +154,45 @@ static void skew_one_clock(struct ages *a)
 static void set_rule(struct ages *a)
 {
     write_file(a, 0); /* a rule needs its directory */
+    a->date_us = 0;
     a->days = (unsigned)draw_between(1, DAYS_MAX);
     REQUIRE(EXPIRY, kvctl(NULL, "expire set aging/ %ud --yes", a->days) == 0, "no rule can be set");
+}
+
+/* The files outlast the days before the date, whatever their age. */
+static void set_date(struct ages *a)
+{
+    const struct node *n = node_draw_member();
+    const struct http_call call = {"PUT", "aging", .query = "?lifecycle"};
+    struct key addr = key_of("%s:%u", n->machine->name, S3_PORT);
+    struct buf target = {}, document = {};
+    struct net_response response;
+    char date[LIST_DATE_LEN];
+    int status;
+
+    write_file(a, 0); /* a rule needs its bucket */
+    a->days = 0;
+    a->date_us = (true_us(a) / DAY_US + draw_between(1, 2 * DAYS_MAX)) * DAY_US;
+    list_date((int64_t)a->date_us * 1000, date);
+    buf_addf(&document,
+             "<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status>"
+             "<Expiration><Date>%s</Date></Expiration></Rule></LifecycleConfiguration>",
+             date);
+    buf_addf(&target, "/%s%s", call.key, call.query);
+    requests_set_up();
+    if (world.has_tokens)
+        requests_sign(call, &target);
+    buf_u8(&target, 0);
+    status = node_fetch(n,
+                        (struct net_request){addr.text, call.method, (const char *)target.data,
+                                             .body = buf_span(&document)},
+                        &response);
+    REQUIRE(EXPIRY, status == 200, "no rule with a date can be set: %d", status);
+    net_response_fini(&response);
+    buf_fini(&target);
+    buf_fini(&document);
+    tally_add(TOPIC_WORLD, "a rule with a date", 1);
+    let_days_pass(a);
 }
 
 /* The new rule's scan begins at once, and lists files that are written before it deletes them. */
@@ -167,6 +210,7 @@ static void pause_rule(struct ages *a)
 {
     REQUIRE(EXPIRY, kvctl(NULL, "expire remove aging/") == 0, "a rule cannot be removed");
     a->days = 0;
+    a->date_us = 0;
     let_days_pass(a);
     scan_and_check(a);
     set_rule(a);
@@ -175,7 +219,8 @@ static void pause_rule(struct ages *a)
 void check_expiry_rules(void)
 {
     static void (*const steps[])(struct ages *) = {let_days_pass,  write_before_ntp,  boot_ahead,
-                                                   skew_one_clock, write_during_scan, pause_rule};
+                                                   skew_one_clock, write_during_scan, pause_rule,
+                                                   set_date};
     struct ages a = {};
 
     trace(TRACE_CALLS, "--- an expiry rule meets wrong clocks");

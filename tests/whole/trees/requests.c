@@ -54,8 +54,8 @@ void requests_set_up(void)
     secret = variable_of(said, "AWS_SECRET_ACCESS_KEY=");
 }
 
-/* Makes it a presigned URL of version 2, which does not cover the parameters of a listing. */
-static void sign(struct http_call call, struct buf *query)
+/* A presigned URL of version 2 does not cover the parameters of a listing. */
+void requests_sign(struct http_call call, struct buf *query)
 {
     struct buf text = {0};
     uint8_t mac[SHA1_LEN];
@@ -98,7 +98,7 @@ int send_request(struct tree *t, enum interface via, struct http_call call)
     call.query = call.query != NULL ? call.query : "";
     buf_add_str(&query, call.query);
     if (via == VIA_S3 && world.has_tokens)
-        sign(call, &query);
+        requests_sign(call, &query);
     buf_u8(&query, 0);
     call.query = (const char *)query.data;
     begin_call(t, "%s %s", call.method, call.key);

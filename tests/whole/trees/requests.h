@@ -9,6 +9,8 @@ enum interface { VIA_HTTP, VIA_S3 };
 enum interface draw_interface(void);
 /* Creates S3 credentials, if the world needs them and has none. Blocks. */
 void requests_set_up(void);
+/* Appends their signature to *query, which holds that of the call. */
+void requests_sign(struct http_call call, struct buf *query);
 /*
  * Like do_http(), as the tree's next call. Its response stays in t->response until the next one.
  * For S3, list the x-amz-* headers and the query's parameters in sorted order.
