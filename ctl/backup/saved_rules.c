@@ -16,13 +16,35 @@ int saved_rules_read(struct cluster *c, struct read_args args, struct buf *out, 
     return rc == -EACCES ? 0 : rc; /* Only for 0.11.0: it has no rules, and hides their key. */
 }
 
+/* Such a rule would delete the restored files at the next midnight. */
+static bool is_overdue(const struct expiry_rule *rule, uint64_t today)
+{
+    return expiry_rule_deletes(rule) && rule->date > 0 && rule->date <= today;
+}
+
 int saved_rules_restore(struct cluster *c, struct span saved)
 {
-    struct expiry_edit edit = {.change.added = saved, .is_first = true};
+    uint64_t today = day_reached(cluster_now(c));
+    struct expiry_edit edit = {.is_first = true};
+    struct expiry_rule rule;
+    struct buf list = {};
     struct err why;
-    int rc = cluster_check_trash(c, &why);
+    int rc;
 
-    return rc < 0 ? rc : cluster_change_expiry(c, &edit, nullptr, &why);
+    for (struct cursor at = cursor_of(saved); expiry_rule_next(&at, &rule);) {
+        rule.is_disabled |= is_overdue(&rule, today);
+        expiry_rule_add(&list, &rule);
+    }
+    edit.change.added = buf_span(&list);
+    rc = list.err < 0 ? list.err : cluster_check_trash(c, &why);
+    if (rc == 0)
+        rc = cluster_change_expiry(c, &edit, nullptr, &why);
+    for (struct cursor at = cursor_of(saved); rc == 0 && expiry_rule_next(&at, &rule);)
+        if (is_overdue(&rule, today))
+            output_warn("disabled the expiry rule %.*s %s, or it would delete the restored files",
+                        (int)rule.prefix.len, rule.prefix.data, expiry_rule_term(&rule).text);
+    buf_fini(&list);
+    return rc;
 }
 
 static bool has_rule(struct span list, const struct expiry_rule *wanted)

@@ -7,8 +7,8 @@ import pytest
 
 from clusters.clocks import ClockedCluster
 from clusters.costs import PausableCluster, costs_of
-from clusters.s3 import OpenS3, texts
-from kvctl import kvctl
+from clusters.s3 import OpenS3, SecuredS3, texts
+from kvctl import backup, kvctl, restore, run
 from kvtest import soon, wait_until
 
 DAY = 86400
@@ -103,6 +103,26 @@ def test_a_change_of_the_rules_shows_at_once_on_its_node_and_then_on_the_others(
     soon(lambda: told(there.get("box/f")), (today + 20, "r"))
     kvctl(cluster, "expire", "remove", "box/")
     soon(lambda: [told(s3.get("box/f")) for s3 in (here, there)], [None, None])
+
+
+def test_a_restore_disables_the_rules_whose_date_has_come(cluster, make_cluster, today):
+    for key in "box/past", "box/future":
+        cluster.s3().store(key)
+    set_rules(cluster.s3(), rule("past", "past", date=today - 1), rule("future", "future", date=today + 9))
+    new = make_cluster(OpenS3, n=1, rf=1)
+    assert b"disabled the expiry rule box/past from " in restore(new, backup(cluster)).stderr
+    assert [each["enabled"] for each in run(new, "expire", "list")["rules"]] == [False, True]
+    assert [told(new.s3().get(f"box/{key}")) for key in ("past", "future")] == [None, (today + 9, "future")]
+
+
+def test_the_public_does_not_learn_of_rules(make_cluster):
+    cluster = make_cluster(SecuredS3, n=1, rf=1, args=["--public", "box/"])
+    owner = cluster.s3(cluster.credentials("owner", "--prefix=box/"))
+    stranger = cluster.s3(cluster.credentials("stranger", "--prefix=other/"))
+    owner.store("box")
+    set_rules(owner, rule("private", "", 1))
+    assert told(owner.put("box/f", b"v"))[1] == told(owner.get("box/f"))[1] == "private"
+    assert told(stranger.get("box/f")) is told(stranger.send("GET", "/box/f")) is None
 
 
 def test_requests_share_one_read_of_the_rules(make_cluster):

@@ -131,7 +131,8 @@ static void start_read(struct known_rules *k)
 /* A rule's ID is not for the public. */
 static bool tells_expiry(const struct s3_request *rq)
 {
-    return rq->op->tells_expiry && !rq->is_visitor && !key_is_marker(rq->name.key);
+    return rq->op->tells_expiry && !rq->is_visitor && rq->public_use != PUBLIC_ONLY &&
+           !key_is_marker(rq->name.key);
 }
 
 void known_rules_require(struct s3_request *rq, s3_step *then)
