@@ -21,8 +21,10 @@ OVERWRITTEN, FIRST, SECOND = "docs/overwritten", pattern(3000), b"second"
 LINKED = "docs/linked", "docs/sub/link"
 EXCLUDED = "scratch/file"
 APPENDER = "laptop", "a chosen secret"
-RULE = ("<Rule><ID>off</ID><Prefix>logs/</Prefix><Status>Disabled</Status>"
-        "<Expiration><Days>1</Days></Expiration></Rule>")
+RULES = ("<Rule><ID>off</ID><Prefix>logs/</Prefix><Status>Disabled</Status>"
+         "<Expiration><Days>1</Days></Expiration></Rule>"
+         "<Rule><ID>dated</ID><Prefix>plans/</Prefix><Status>Enabled</Status>"
+         "<Expiration><Date>2200-01-01T00:00:00.000Z</Date></Expiration></Rule>")
 
 
 @contextlib.contextmanager
@@ -49,7 +51,7 @@ def set_rules(c):
     kvctl(c, "trash", "exclude", "scratch", "--yes")
     created = run(c, "token", "create", "owner", "--s3")
     owner = c.s3((created["access_key"], created["secret_key"]))
-    owner.store("vault", f"<LifecycleConfiguration>{RULE}</LifecycleConfiguration>".encode(), lifecycle="")
+    owner.store("vault", f"<LifecycleConfiguration>{RULES}</LifecycleConfiguration>".encode(), lifecycle="")
     kvctl(c, "expire", "set", "second", "36500d", "--yes")
     kvctl(c, "token", "create", APPENDER[0], "--s3", "--from-env", "--append-only", "--prefix=vault/",
           "--prefix=second/", "--except=vault/locks/",
@@ -109,7 +111,7 @@ def check_store(release):
         c.check_stores_kept()
         eq((own_status(c, 1)["features"], settings(c), removals(c)),
            (expected["features"], expected["settings"], expected["removals"]))
-        assert RULE.encode() in c.s3(APPENDER).get("vault", lifecycle="").body
+        assert RULES.encode() in c.s3(APPENDER).get("vault", lifecycle="").body
         check_appender(c.s3(APPENDER))
         check_undo(c)
 
