@@ -76,7 +76,7 @@ class Search:
 
     def __init__(self, rig):
         self.rig, self.failures, self.began, self.latest = rig, [], None, None
-        self.n_sequences, self.tally_before = 0, tally.copy()
+        self.n_sequences, self.n_draws, self.tally_before = 0, 0, tally.copy()
 
     def unreached(self):
         """Returns the mode's main steps that have not succeeded in this batch."""
@@ -85,8 +85,8 @@ class Search:
         return [name for name in main_steps if tally["step", name] == self.tally_before["step", name]]
 
     def progress(self):
-        """Changes with each step."""
-        return (x := self.latest) and (x.name, len(x.drawn))
+        """Changes with each step, and with each draw: shrinking may go on for long without a step."""
+        return self.n_draws, (x := self.latest) and (x.name, len(x.drawn))
 
     def shortest(self):
         return min(reversed(self.failures), key=lambda failure: len(failure.log), default=None)
@@ -162,6 +162,7 @@ class Search:
                              phases=[hypothesis.Phase.generate, hypothesis.Phase.shrink])
         @hypothesis.given(drawn)
         def holds(example):
+            self.n_draws += 1
             if self.failures and time.monotonic() > self.began + (0 if mode in RACING else shrink_s):
                 raise SearchOver
             if not self.failures:
