@@ -326,8 +326,10 @@ static void check_copies(struct buf *problems, const struct layout *l,
         add(problems, missing_copies, l->nodes[node].id,
             "copies are missing: it lacks about %" PRIu64 " key%s, and could not copy %s",
             r->missing, r->missing > 1 ? "s" : "", r->missing > 1 ? "them" : "it");
+    /* A failed comparison stays in the report until the next, but the digests are of now. */
     for (unsigned peer = 0; peer < l->n_nodes; peer++)
-        if (reports[peer].state == STATE_UP && r->copies[peer].state == COMPARED_FAILING)
+        if (reports[peer].state == STATE_UP && r->copies[peer].state == COMPARED_FAILING &&
+            !spare_is_shown(reports, node, peer))
             add(problems, incomparable, l->nodes[node].id,
                 "copies may be missing: its keys differ from those of %s, and listing them fails",
                 l->nodes[peer].id);

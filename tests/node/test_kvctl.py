@@ -82,6 +82,7 @@ FAULTS = [
     (lambda s: (with_copies(digest="1", state="missing")(s), s["repair"].update(missing=3)),
      "node-1 missing_copies", [1]),
     (lambda s: s["nodes"][1]["copies"].update(digest="1", state="failing"), "node-1 incomparable", [1, 2]),
+    (with_copies(state="failing"), None, [1, 2, 3]),  # the digests have come to agree since
     (lambda s: [node.pop("copies") for node in s["nodes"][1:]], None, [1]),
     (lambda s: s["nodes"][0].update(recovering=True), "node-1 recovering", [1]),
     (lambda s: s["nodes"][0].update(alive=False), "node-1 unhealthy", [1]),
