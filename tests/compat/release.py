@@ -84,7 +84,7 @@ RELEASES = (
     Release("0.10.0", "2ede1ab1", 3, Tenancies(), extras=(bundles, repositories, jobs)),
     Release("0.11.0", "eacfc2b1", 3, StampedDirectories(),
             extras=(bundles, repositories, jobs, compressed, tree_changes)),
-    Release("0.12.0", "dd2cbee1", 3, Delegations(), extras=(bundles, repositories, jobs, sharded, retention)),
+    Release("0.12.0", "ee01f61c", 3, Delegations(), extras=(bundles, repositories, jobs, sharded, retention)),
 )
 
 
